@@ -12,7 +12,7 @@ from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from copy import replace
 from dataclasses import MISSING, dataclass, field, fields
-from functools import cache
+from functools import cache, lru_cache
 from itertools import pairwise
 from pathlib import Path
 from textwrap import dedent
@@ -105,9 +105,13 @@ def field_docstring(kind: type, name: str) -> str:
 
 def declaring_class(kind: type, name: str) -> type:
     """Return the first among `kind` and its bases that annotates the field `name`, or else `kind`."""
+    return next((each for each in kind.__mro__ if name in _annotated_names(each)), kind)
+
+
+@lru_cache(maxsize=32)  # bounded, because each run of a study has new classes of the user's
+def _annotated_names(kind: type) -> frozenset[str]:
     # Annotations as strings are not evaluated, so they load no lazy import and may name what does not exist.
-    declaring = (each for each in kind.__mro__ if name in get_annotations(each, format=Format.STRING))
-    return next(declaring, kind)
+    return frozenset(get_annotations(kind, format=Format.STRING))
 
 
 @cache

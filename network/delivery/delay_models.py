@@ -71,6 +71,7 @@ def _middle(low_ms: float, high_ms: float) -> float:
     return (low_ms + high_ms) / 2
 
 
+_FIXED_DELAY = "One-way delay in ms of every message, which is half the round-trip time (RTT) of a ping."
 _INTERVAL = (
     Key("delay_low_ms", "ms or 0", "Minimum one-way delay in ms.", label="Minimum delay"),
     Key("delay_high_ms", "ms or 0", "Maximum one-way delay in ms.", label="Maximum delay"),
@@ -94,7 +95,7 @@ MODELS: dict[str, ModelEntry] = {
         ModelEntry(
             "fixed",
             "one delay for all pairs",
-            keys=(Key("delay_ms", "ms or 0", "One-way delay in ms of every message.", label="One-way delay"),),
+            keys=(Key("delay_ms", "ms or 0", _FIXED_DELAY, label="One-way delay"),),
             typical_ms=lambda delay_ms: delay_ms,
         ),
         ModelEntry(
@@ -105,7 +106,7 @@ MODELS: dict[str, ModelEntry] = {
                 Key(
                     "delay_std_ms",
                     "ms or 0",
-                    "Standard deviation in ms of the one-way delay.",
+                    "Standard deviation in ms of the one-way delay: its jitter.",
                     label="Standard deviation of the delay",
                 ),
             ),

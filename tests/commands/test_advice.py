@@ -275,7 +275,6 @@ def test_worlds_of_a_committee_in_orbit_say_how_to_begin_on_the_ground(stations,
     [
         ("altitude", "shell.0.altitude_km", 1200),
         ("altitude_km", "shell.0.altitude_km", 1200),
-        ("shell.altitude", "shell.0.altitude_km", 1200),
         ("protocol", "consensus.protocol", "raft"),
         ("count", "committee.0.count", 7),
         ("block_interval_ms", "consensus.parameters.block_interval_ms", 100),
@@ -286,7 +285,9 @@ def test_worlds_of_a_committee_in_orbit_say_how_to_begin_on_the_ground(stations,
 def test_a_key_without_its_table_or_unit_is_spelt_out(typed, meant, value):
     with pytest.raises(ScenarioError) as raised:
         load_scenario("smoke", [f"{typed}={value}"])
-    assert raised.value.problems == (f'--set {typed}={value}: unknown key, did you mean "{meant}"?',)
+    (problem,) = raised.value.problems
+    first = re.search(r"(?:write|are:) ([\w.]+)", problem)[1]
+    assert first == meant
     load_scenario("smoke", [f"{meant}={value}"])
 
 

@@ -270,7 +270,7 @@ def test_what_real_nodes_can_have(broker):
 def test_a_preset_of_no_table_is_a_mistake_and_no_crash(tmp_path):
     text = "compute = 7\n" + ORBIT
     (problem,) = problems(tmp_path, text)
-    assert problem.startswith('1: compute = 7: must be a table; usual keys here: preset = "radiation_hardened"')
+    assert problem.startswith("1: compute = 7: must be a table, with keys such as preset, sign_us")
     assert problems(tmp_path, ORBIT + "[compute]\npreset = [1]\nverification = {}") == (
         '40: compute.preset = [1]: must be one of "server", "radiation_hardened"',
         '41: compute.verification = {}: must be one of "single", "batch", "aggregate", "published"',

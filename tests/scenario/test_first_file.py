@@ -1,4 +1,4 @@
-"""A file that is written without the manual: hints for guessed keys, the heading, and advice on coverage."""
+"""A file that is written without the manual: its errors, the heading, and advice on coverage."""
 
 import pickle
 
@@ -25,50 +25,14 @@ def told(tables, overrides=()):
 
 
 @pytest.mark.parametrize(
-    ("table", "guess", "right"),
-    [
-        ("consensus", "algorithm", 'protocol = "pbft"'),
-        ("consensus", "block_time", "block_interval_ms"),
-        ("network", "packet_loss", "loss = 0.01"),
-        ("network", "speed", "gsl_rate_mbps.up = 20"),
-        ("network", "topology", 'dissemination = "gossip"'),
-        ("workload", "block_size_bytes", "block_bytes = 1000000"),
-        ("workload", "tps", "transactions_per_s = 50"),
-        *(("fault", guess, "window_s = [10, 20]") for guess in ("at_s", "duration_s", "after")),
-        *(("fault", guess, 'target = "replica/3" (') for guess in ("type", "node", "leader")),
-        *(("client", guess, 'at = "gs/Tokyo" (') for guess in ("city", "rate")),
-    ],
-)
-def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
-    keys, is_array = {guess: 1, "other": 1}, table in ("fault", "client")
-    overrides = [f"{table}{'.0' * is_array}.{key}=1" for key in keys]
-    for text in (told({table: [keys, keys] if is_array else keys}), told({}, overrides)):
-        assert text.count(right) == 1
-        assert "did you mean" not in text
-        assert "belongs" not in text
-
-
-@pytest.mark.parametrize(
     ("tables", "expected"),
     [
-        ({"crash": [{}]}, "[[fault]]: a crash, outage or attack (kind, target, count, window_s)"),
         ({"ground_stations": [{"name": "Tokyo"}]}, "must be written as [[ground_station]]"),
-        ({"random_seed": 7}, "\n    seed = 1"),
-        ({"cpu": {"signature_verify_ms": 2}}, "[compute]: the processors (preset, sign_us, verify_us, execute_us)"),
-        ({"compute": {"signature_verify_ms": 2}}, "verify_us = 130"),
-        ({"shell": [{"walker": "star"}]}, 'pattern = "walker_star"'),
-        ({"shell": [{"pattern": "walker_star", "kind": "star"}]}, 'pattern = "walker_star"'),
-        ({"committee": [{"on": "orbit", "placement": "spread"}]}, 'select = "random"'),
         ({"fault": [], "faults": [{}]}, 'faults: unknown key, did you mean "fault"?'),
-        ({"fault": [{"type": "loss"}]}, "[begin])\n    rate = 0.1 (messages affected)\n"),
-        ({"fault": [{"type": "crash"}]}, "[begin])\n"),
         ({"fault": [{"target": 3.5}]}, 'for example, "replica/3"'),
-        ({"network": {"uplink_mbps": 3}}, "it belongs in [[committee]]"),
         ({"committee": [{"on": "orbit", "uplink_mbps": "10Mbps"}]}, "must be a number or a list"),
         ({"client": [{"at": "gs/Munich"}]}, 'no ground station or built-in city is called "Munich"; to add it'),
         ({"network": {"uplink": 3}}, "uplink_mbps in [[committee]]"),
-        ({"network": {"duration_s": 3}}, "it belongs at the top of the file"),
-        ({"consensus": {"delta_s": 3}}, 'did you mean "delta_ms"?'),
         ({"consensus": {"delta": "3 ms"}}, 'consensus.delta = "3 ms": must be a number'),
     ],
 )
@@ -91,14 +55,14 @@ def test_only_the_listed_keys_get_lines_of_their_own():
         make_scenario(IRIDIUM | {"a\n\x1b": 1})
     error = pickle.loads(pickle.dumps(raised.value))
     first, *listed = str(error).split("\n    ")
-    assert first.endswith("a\\n\\x1b: unknown key; usual keys here:")
-    assert max(map(len, listed)) < 116
-    assert error.problems == error.reasons == (f"{first} {', '.join(listed)}",)
+    assert first.endswith("a\\n\\x1b: unknown key; the nearest keys are:")
+    assert len(listed) == 3
+    assert error.problems == error.reasons == (f"{first} {'; '.join(listed)}",)
 
 
 def test_the_uplink_of_a_client_is_not_that_of_the_replicas():
-    for text in (told({"client": [{"uplink_mbps": 1}]}), told({}, ["client.0.uplink_mbps=1"])):
-        assert "gsl_rate_mbps.up" in text
+    for text in (told({"client": [{"at": "gs/Tokyo", "uplink_mbps": 1}]}), told({}, ["client.0.uplink_mbps=1"])):
+        assert "ground_station" in text
         assert "committee" not in text
 
 

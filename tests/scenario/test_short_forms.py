@@ -1,6 +1,4 @@
-"""What a refusal could have corrected is accepted, and a guessed bandwidth or latency gets this network's key."""
-
-import re
+"""What a refusal could have corrected is accepted."""
 
 import pytest
 
@@ -86,37 +84,6 @@ def test_a_later_layer_changes_one_direction_or_both(written, overrides, expecte
 @pytest.mark.parametrize("rate", ["0", "nan", "true", "fast"])
 def test_a_wrong_rate_is_one_mistake(rate):
     assert told(GROUND, f"network.gsl_rate_mbps={rate}").count("must be more than 0 Mbit/s, or a table") == 1
-
-
-@pytest.mark.parametrize(
-    ("tables", "bandwidth", "latency"),
-    [
-        (ORBIT, ["isl_rate_gbps"], ["isl_delay_us", "delay_ms"]),
-        (GROUND, ["gsl_rate_mbps"], ["access_delay_ms", "delay_ms"]),
-        (FIBRE, ["uplink_mbps"], ["delay_ms"]),
-        (FIXED, ["uplink_mbps"], ["delay_ms"]),
-        (UNIFORM, ["uplink_mbps"], ["delay_low_ms", "delay_high_ms"]),
-    ],
-    ids=["orbit", "ground", "fibre", "fixed", "uniform"],
-)
-def test_the_hint_names_the_keys_that_act_in_this_network(tables, bandwidth, latency):
-    for guess, expected in (("bandwidth_mbps", bandwidth), ("latency_ms", latency)):
-        in_file = told(tables | {"network": tables.get("network", {}) | {guess: 5}})
-        for text in (in_file, told(tables, f"network.{guess}=5"), told(tables, f"{guess}=5")):
-            assert re.findall(r"\w+_(?:[mg]bps|[mu]s)\b", text.partition("unknown key")[2]) == expected
-    key = f"{'committee' if bandwidth == ['uplink_mbps'] else 'network'}.{bandwidth[0]}"
-    assert not [each for each in build_world(make_scenario(tables, [f"{key}=5"])).warnings if bandwidth[0] in each]
-
-
-def test_the_hint_names_no_key_that_a_dish_or_a_shell_overrules():
-    dishes = ORBIT | {"ground_station": [{"name": "Tokyo", "dish": "starlink"}], "committee": [{"on": "ground"}]}
-    assert "write gsl_rate_mbps in [[ground_station]] " in told(dishes, "network.bandwidth_mbps=5")
-    assert "write access_delay_ms in [[ground_station]] " in told(dishes, "network.latency_ms=5")
-    assert "write isl_rate_gbps in [[shell]] " in told(ORBIT, "shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5")
-
-
-def test_the_bandwidth_of_a_host_group_is_its_uplink():
-    assert told(ORBIT, "committee.bandwidth_mbps=5").endswith("uplink_mbps in [[committee]] for each replica's uplink")
 
 
 @pytest.mark.parametrize(

@@ -100,7 +100,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (ORBIT + 'name = "a\\u202eb"', r'10: shell[0].name = "a\u202eb": must not have control characters; it has \u202e'),
         ('"\\u001bseed" = 1\n' + LABORATORY, r' \x1bseed: unknown key, did you mean "seed"?'),
         # Keys that are nearly right.
-        (LABORATORY.replace('protocol = "pbft"', "block_interval_ms = 9"), "3: consensus.block_interval_ms: unknown key; it is a parameter of hotstuff: say consensus.parameters.block_interval_ms"),
+        (LABORATORY.replace('protocol = "pbft"', "block_interval_ms = 9"), "3: consensus.block_interval_ms: unknown key; write parameters.block_interval_ms = 9 in [consensus]"),
     ],
 )  # fmt: skip
 def test_a_broken_scenario_is_one_sentence_and_exit_code_2(

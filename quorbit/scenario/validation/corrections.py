@@ -1,5 +1,6 @@
 """Adds to the mistake of an unknown key what to write instead, if that was tried, and otherwise the nearest keys."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 from copy import deepcopy, replace
 from textwrap import shorten
@@ -7,18 +8,19 @@ from typing import Final, NamedTuple
 
 from quorbit.consensus.key_roles import Needs
 from quorbit.network.delivery.delay_models import MODELS
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.checks.faults import possible_fault_keys
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.conflicts import COMMAND
+from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
 from quorbit.scenario.merge.kept_input import names_of_code
 from quorbit.scenario.merge.layers import Input, table_at, tables_at, value_at, walk
 from quorbit.scenario.merge.rules import Loading
 from quorbit.scenario.mistakes import Mistake, ScenarioError, key_text, value_text
-from quorbit.scenario.models import Scenario
+from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.overrides import Setting, apply_override
 from quorbit.scenario.unused import needs
-from quorbit.scenario.unused.keys import idle_keys
+from quorbit.scenario.unused.keys import idle_keys, unused_keys
 from quorbit.scenario.unused.used_parts import UsedParts
 from quorbit.scenario.validation.key_names import convert, unit_of, words_of, words_of_name
 from quorbit.scenario.validation.key_search import (
@@ -33,15 +35,15 @@ from quorbit.scenario.validation.table_types import is_array, table_header
 
 _MOST_GUESSES: Final = 30
 """Further unknown keys are only named."""
-_MOST_STATIONS: Final = 2000
-"""A scenario with more takes too long to be loaded again."""
+_MOST_HOSTS: Final = 2000
+"""A scenario with more hosts or stations may take too long to be loaded again."""
 _MEANING_WIDTH: Final = 80
 _LINKS: Final = (needs.SATELLITES, needs.ISLS, needs.GROUND_LINKS, needs.FIBRE, needs.FIBRE_OR_HOST_RATE)
 _RELATED: Final[dict[KeyPath, tuple[str, ...]]] = {
     ("fault",): ("fault",),
     ("client",): ("client", "workload", "ground_station"),
 }
-"""The only tables in which these are searched. A fault's duration is not the run's, nor a client's uplink a replica's."""
+"""The only tables in which these are searched. A fault's duration is not the run's, nor a client's rate a host's."""
 
 
 class _Finding(NamedTuple):
@@ -99,19 +101,20 @@ def _search(mistake: Mistake, guess: Guess, draft: Scenario, loading: Loading) -
     keys = _list_candidates(guess, draft, loading)
     lacking = {key.path for key in keys if not _has_table(key, draft)}
     ranked = rank_keys(guess, keys, dormant=lacking | _keys_of_other_models(loading))
-    evident = find_evident(guess, ranked)
+    evident = find_evident(guess, ranked, lacking)
     if mistake.misspelt and (evident is None or evident.path[-1] == mistake.misspelt):
         return _Finding(mistake, guess, (), (*guess.path[:-1], mistake.misspelt), guess.value)
     value = convert(guess.value, guess.unit, ranked[0].unit)
-    # A new table would switch on a feature.
-    is_movable = evident and evident.path not in lacking and value is not None and _may_move(guess, evident, loading)
+    is_movable = evident is not None and value is not None and _may_move(guess, evident, loading)
     new_path = _place(ranked[0], guess) if is_movable else None
     return _Finding(replace(mistake, misspelt=None), guess, ranked[:3], new_path, value)
 
 
 def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[Declared]:
     """List the keys that the guess may stand for, without those of links that the scenario lacks."""
-    keys = [*scenario_keys(), *(parameter_keys(loading.protocol.Parameters) if loading.protocol else ())]
+    is_default = loading.layers.get(PROTOCOL) is None
+    protocol = load_protocol(Consensus.model_construct().protocol) if is_default else loading.protocol
+    keys = [*scenario_keys(), *(parameter_keys(protocol.Parameters) if protocol else ())]
     if related := _RELATED.get(guess.table[:1]):
         keys = [key for key in keys if key.path[0] in related]
     if guess.table == ("fault",):
@@ -120,7 +123,7 @@ def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[De
     used = UsedParts(draft)
     failed = [need for need in _LINKS if not _holds(need, used)]
     lacking = {key.label for key in keys if any(need in failed for need in key.needs)}
-    return [key for key in keys if key.path[-1] == guess.path[-1] or key.label not in lacking and _counts(key, used)]
+    return [key for key in keys if key.path[-1] == guess.path[-1] or (key.label not in lacking and _counts(key, used))]
 
 
 def _has_table(key: Declared, draft: Scenario) -> bool:
@@ -168,19 +171,22 @@ def _place(key: Declared, guess: Guess) -> KeyPath:
 
 
 def _loads_and_acts(findings: Sequence[_Finding], loading: Loading) -> bool:
-    """Try all corrections together. A scenario that names code is not tried, because loading runs that code."""
+    """Try all corrections together, unless loading would run the user's code or take long."""
     given = _correct_input(findings, loading)
-    if given is None or len(tables_at(loading.tables, "ground_station")) > _MOST_STATIONS:
+    if given is None:
         return False
-    new_paths = {each.new_path or () for each in findings}
-    has_command = loading.layers.get(COMMAND) is not None or COMMAND in new_paths
-    if has_command or names_of_code(dict(given.tables), given.settings):
+    new_values = {each.new_path or (): each.new_value for each in findings}
+    values = dict(walk(loading.tables)) | new_values
+    has_code = COMMAND in values or names_of_code(dict(given.tables), given.settings)
+    counts = [value for path, value in values.items() if path[-1] == "count" and isinstance(value, int | float)]
+    if has_code or max([len(tables_at(loading.tables, "ground_station")), *counts]) > _MOST_HOSTS:
         return False
     try:
-        idle = idle_keys(loading.load(given))
+        corrected = loading.load(given)
     except ScenarioError:
         return False
-    return not any(path[: len(new)] == new for path in idle for new in new_paths)
+    is_idle = any(path[: len(new)] == new for path in idle_keys(corrected) for new in new_values)
+    return not is_idle and not unused_keys(corrected)  # a new key may also switch off an old one
 
 
 def _correct_input(findings: Sequence[_Finding], loading: Loading) -> Input | None:
@@ -251,7 +257,8 @@ def _format(key: Declared, value: object, guess: Guess, loading: Loading) -> str
     """Write a key, with its `value` unless that is None, as an override or as a line of the file."""
     if any(guess.path[: len(path)] == path for path in loading.layers.overrides):
         dotted = ".".join(map(str, _place(key, guess)))
-        return dotted if value is None else f"{dotted}={value if isinstance(value, str) else value_text(value)}"
+        text = value if isinstance(value, str) and value.isidentifier() else value_text(value)
+        return dotted if value is None else shlex.quote(f"{dotted}={text}")
     table, *rest = key.path
     name = key_text(tuple(rest) or key.path)
     line = name if value is None else f"{name} = {value_text(value)}"

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 from difflib import SequenceMatcher
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 _CLOSE: Final = 0.85
@@ -36,6 +37,7 @@ class Unit(NamedTuple):
     factor: float = 1
 
 
+@lru_cache(maxsize=1024)
 def unit_of(name: str) -> Unit:
     """Return the unit in which a name ends. A plain number or a share has an empty one."""
     padded = "_" + name.lower().removesuffix("_per_hop")
@@ -62,7 +64,7 @@ def convert(value: object, old: Unit, new: Unit) -> object:
 
 def words_of(text: str) -> frozenset[str]:
     """Return the stems of the words in a sentence, or in a name such as `block_size` or `BlockSize`."""
-    words = (word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", text))
+    words = (word.lower() for word in re.findall(r"[A-Z]+s?(?![a-z])|[A-Z]?[a-z]+", text))
     usual = (_SYNONYMS.get(word.removesuffix("s"), word) for word in words if word not in _FILLERS)
     return frozenset(_ENDING.sub("", word) for word in usual)
 
@@ -74,7 +76,7 @@ def words_of_name(name: str) -> frozenset[str]:
 
 
 def find_misspelt(written: str, names: Iterable[str]) -> str | None:
-    """Return the name from which `written` differs only by a typo, or by the lack of a unit. Another unit is no typo."""
+    """Return the name from which `written` differs only by a typo, or by lacking a unit. Another unit is no typo."""
     unit = unit_of(written)
     known = [name for name in names if name != written and unit in (Unit(), unit_of(name))]
     with_unit = [name for name in known if name == f"{written}_{unit_of(name).suffix}"]

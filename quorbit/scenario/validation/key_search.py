@@ -132,7 +132,8 @@ def _declare(path: KeyPath, marks: tuple[object, ...], text: str, tables: str, n
     meaning = re.split(r"\.(?: |$)|; ", text)[0]
     unit = next((unit for part in reversed(path) if (unit := unit_of(str(part))).suffix), Unit())
     main_clause = re.split(r" (?:that|which|until|when|where) ", meaning)[0]
-    names = tuple(words_of_name(each) for each in (name, label.text, label.counts) if each)
+    counted = (label.counts, f"number of {label.counts}") if label.counts else ()
+    names = tuple(map(words_of_name, (name, label.text, *counted)))
     defining = words_of(f"{main_clause} {tables}").union(*names)
     return Declared(path, label.text, meaning, unit, marks, needs, names, defining, words_of(text))
 
@@ -142,6 +143,8 @@ def rank_keys(guess: Guess, keys: Sequence[Declared], dormant: Collection[KeyPat
 
     The `dormant` ones belong to something that the scenario does not have, and count half.
     """
+    if guess.unit.quantity and isinstance(guess.value, int | float):
+        keys = [key for key in keys if key.unit.quantity == guess.unit.quantity] or keys
     uses = Counter(word for key in keys for word in guess.words & (key.defining | key.mentioned))
     rarity = {word: math.log(1 + len(keys) / count) for word, count in uses.items()}
     scores = {key.path: _score(guess, key, rarity) * (0.5 if key.path in dormant else 1) for key in keys}
@@ -158,11 +161,11 @@ def _score(guess: Guess, key: Declared, rarity: dict[str, float]) -> float:
     score = 1 + sum(rarity[word] for words in places for word in guess.words & words) + 12 * key.knows(guess.value)
     is_number = isinstance(guess.value, int | float) and not isinstance(guess.value, bool)
     signs = (
-        (key.covers(guess), 1.5),
+        (key.covers(guess), 3 if key.knows(guess.value) else 1.5),
         (any(isinstance(mark, Usual) for mark in key.marks), 1.4),
         (key.path[:-1] == guess.table, 1.4),
         (key.is_beside(guess), 1.4),
-        (guess.unit.quantity not in ("", key.unit.quantity), 0.05 if key.takes_number else 0.4),
+        (guess.unit.quantity not in ("", key.unit.quantity), 0.4),
         (is_number and not key.takes_number, 0.2),
         (isinstance(guess.value, str) and bool(key.menu) and not key.knows(guess.value), 0.5),
     )
@@ -171,18 +174,23 @@ def _score(guess: Guess, key: Declared, rarity: dict[str, float]) -> float:
 
 
 def _is_host_rate(guess: Guess, key: Declared) -> bool:
-    """Return True for the uplink of hosts, if the guess is a bandwidth and neither its name nor its table has a link."""
+    """Return True for the uplink of hosts, if the guess is a bandwidth whose name and table name no link."""
     is_bandwidth = guess.unit.quantity == "bit rate" or "bandwidth" in str(guess.path[-1]).lower()
     is_of_link = guess.table[:1] in (("shell",), ("ground_station",))
     return key.path == _HOST_RATE and is_bandwidth and key.covers(guess) and not is_of_link
 
 
-def find_evident(guess: Guess, ranked: Sequence[Declared]) -> Declared | None:
-    """Return the nearest key if its declaration has each word of the guess, and no other key's fits as well."""
-    covering = [key for key in ranked if key.covers(guess) and key.unit.quantity == guess.unit.quantity]
+def find_evident(guess: Guess, ranked: Sequence[Declared], lacking: Collection[KeyPath]) -> Declared | None:
+    """Return the nearest key if its declaration has each word of the guess, and no other key's fits as well.
+
+    The keys whose tables are `lacking` do not count, because a new table would switch on a feature.
+    """
+    usable = (key for key in ranked if key.path not in lacking)
+    covering = [key for key in usable if key.covers(guess) and key.unit.quantity == guess.unit.quantity]
     owners = [key for key in covering if key.knows(guess.value)]
-    named = [key for key in covering if guess.words in key.names]
-    fitting = owners or named or covering
+    named = [key for key in covering if any(name and name <= guess.words for name in key.names)]
+    exact = [key for key in named if guess.words in key.names]
+    fitting = owners or exact or named or covering
     best = [key for key in fitting if key.is_beside(guess)] or fitting
     if best != ranked[:1]:
         return None
