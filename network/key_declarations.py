@@ -48,7 +48,7 @@ class Key:
     label: str = field(kw_only=True)
     """The key's name in tables and figures, without the unit."""
     example: str = field(default="", kw_only=True)
-    """A value in TOML, if errors are to list the key among the usual ones of its table."""
+    """A value in TOML, if the key is one of the usual ones of its table."""
 
 
 def described(does: Mapping[str, str]) -> str:

@@ -71,7 +71,7 @@ def _middle(low_ms: float, high_ms: float) -> float:
     return (low_ms + high_ms) / 2
 
 
-_FIXED_DELAY = "One-way delay in ms of every message, which is half the round-trip time (RTT) of a ping."
+_FIXED_DELAY = "One-way delay in ms of every message, which is half the RTT. A ping measures that round-trip time."
 _INTERVAL = (
     Key("delay_low_ms", "ms or 0", "Minimum one-way delay in ms.", label="Minimum delay"),
     Key("delay_high_ms", "ms or 0", "Maximum one-way delay in ms.", label="Maximum delay"),

@@ -122,7 +122,7 @@ class Label:
 
 @dataclass(frozen=True)
 class Usual:
-    """Marks a key that many scenarios need. Errors list these keys, or all keys of a table that marks none."""
+    """Marks a key that many scenarios need. The search for a guessed key prefers these."""
 
     example: str
     """A valid value, in TOML."""
@@ -132,7 +132,7 @@ class Usual:
 
 @dataclass(frozen=True)
 class Holds:
-    """Says in a few words what a scenario's table is for. A table with usual keys needs it, because errors list it."""
+    """Says in a few words what a scenario's table is for. The search for a guessed key reads them."""
 
     words: str
 

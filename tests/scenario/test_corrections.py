@@ -110,6 +110,7 @@ def test_a_study_file_gets_the_correction(tmp_path, capsys):
         pytest.param(LAB, "compute.execute_ms=1", "execute_us = 1000", id="no effect"),
         pytest.param(LAB, "network.peers=16", "gossip.peers", id="no effect, and the default"),
         pytest.param(MINING | {"committee": [{"count": 4}]}, "network.delay_s=1", "delay_ms = 1000", id="no orbit"),
+        pytest.param(ORBIT, "network.isl_peak_rate_mbps=500", "isl_rate_gbps = 0.5", id="an unknown word"),
         pytest.param(NO_GROUPS, "network.rtt_ms=10", "delay_ms", id="a word of another meaning"),
         pytest.param(FIBRE, "committee.leader=Tokyo", 'cities = "Tokyo"', id="only the value is known"),
         pytest.param(LAB, "view_timeout=3", "timeout_ms", id="no unit"),

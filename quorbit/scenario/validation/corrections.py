@@ -12,7 +12,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.checks.faults import possible_fault_keys
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
+from quorbit.scenario.merge.conflicts import COMMAND
 from quorbit.scenario.merge.kept_input import names_of_code
 from quorbit.scenario.merge.layers import Input, table_at, tables_at, value_at, walk
 from quorbit.scenario.merge.rules import Loading
@@ -112,9 +112,8 @@ def _search(mistake: Mistake, guess: Guess, draft: Scenario, loading: Loading) -
 
 def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[Declared]:
     """List the keys that the guess may stand for, without those of links that the scenario lacks."""
-    is_default = loading.layers.get(PROTOCOL) is None
-    protocol = load_protocol(Consensus.model_construct().protocol) if is_default else loading.protocol
-    keys = [*scenario_keys(), *(parameter_keys(protocol.Parameters) if protocol else ())]
+    protocol = loading.protocol or load_protocol(Consensus.model_construct().protocol)
+    keys = [*scenario_keys(), *parameter_keys(protocol.Parameters)]
     if related := _RELATED.get(guess.table[:1]):
         keys = [key for key in keys if key.path[0] in related]
     if guess.table == ("fault",):
@@ -248,7 +247,7 @@ def _show_nearest(findings: Sequence[_Finding], loading: Loading) -> Iterator[Mi
 def _describe(key: Declared, guess: Guess, loading: Loading) -> str:
     """Name a key and its meaning, with the guess's value if the key knows that value or needs it in another unit."""
     value = convert(guess.value, guess.unit, key.unit)
-    has_value = key.knows(value) or (key.unit != guess.unit and guess.words <= key.defining)
+    has_value = key.knows(value) or (key.unit != guess.unit and (key.covers(guess) or key.is_named_by(guess)))
     line = _format(key, value if has_value else None, guess, loading)
     return f"{line}: {shorten(key.meaning, _MEANING_WIDTH, placeholder=' …')}"
 

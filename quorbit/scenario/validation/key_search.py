@@ -84,6 +84,10 @@ class Declared(NamedTuple):
         """Return True if both are under the same table of the top level, or under none."""
         return self.path[:-1][:1] == guess.table[:1]
 
+    def is_named_by(self, guess: Guess) -> bool:
+        """Return True if the guess has each word of one of the key's names."""
+        return any(name and name <= guess.words for name in self.names)
+
     def knows(self, value: object) -> bool:
         """Return True if `value` is one of the key's known values."""
         if self.path != _CITIES:
@@ -188,7 +192,7 @@ def find_evident(guess: Guess, ranked: Sequence[Declared], lacking: Collection[K
     usable = (key for key in ranked if key.path not in lacking)
     covering = [key for key in usable if key.covers(guess) and key.unit.quantity == guess.unit.quantity]
     owners = [key for key in covering if key.knows(guess.value)]
-    named = [key for key in covering if any(name and name <= guess.words for name in key.names)]
+    named = [key for key in covering if key.is_named_by(guess)]
     exact = [key for key in named if guess.words in key.names]
     fitting = owners or exact or named or covering
     best = [key for key in fitting if key.is_beside(guess)] or fitting
