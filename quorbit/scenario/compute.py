@@ -43,7 +43,7 @@ class Compute(Table):
     times of signatures nor the size of transactions."""
     preset: Annotated[
         Annotated[Literal["server", "radiation_hardened"], Choice()] | None,
-        Usual('"radiation_hardened"', 'or "server"; it sets the times that you leave out'),
+        Usual('"radiation_hardened"'),
         Label("Processor"),
         Varied("Processors"),
         _UNSET_TIME,

@@ -126,8 +126,6 @@ class Usual:
 
     example: str
     """A valid value, in TOML."""
-    words: str = ""
-    """What the key means, if its label does not say enough."""
 
 
 @dataclass(frozen=True)

@@ -39,9 +39,7 @@ class Batches(Table):
 class Workload(Table):
     """Rate and size of transactions, and limits on blocks and mempools."""
 
-    transactions_per_s: Annotated[
-        PerSecond | None, Usual("50", "load, if there is no [[client]]"), Label("Offered load"), Varied("Block size")
-    ] = None
+    transactions_per_s: Annotated[PerSecond | None, Usual("50"), Label("Offered load"), Varied("Block size")] = None
     """Mean arrival rate of transactions per second (TPS), as a Poisson process. Every replica knows a transaction as
     soon as it arrives. With `[[client]]` tables each client has a rate of its own instead. Without either, or
     `block_bytes`, blocks are empty."""
@@ -51,7 +49,7 @@ class Workload(Table):
     """Size in bytes of each transaction, the payload of one request."""
     block_max_bytes: Annotated[
         NonNegativeInteger,
-        Usual("1000000", "only a limit"),
+        Usual("1000000"),
         Label("Block size limit"),
         Refines("Block size"),
         needs.TRANSACTIONS,
@@ -61,7 +59,7 @@ class Workload(Table):
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
     block_bytes: Annotated[
         Count | None,
-        Usual("1000000", "fills every block, in place of a load and a limit"),
+        Usual("1000000"),
         Label("Block size"),
         Varied("Block size"),
     ] = None
@@ -112,17 +110,15 @@ class Workload(Table):
 class Client(Table):
     """A client that submits transactions to a replica from its own endpoint."""
 
-    at: Annotated[
-        Text, Usual('"gs/Tokyo"', 'a city via satellites, or "net/Tokyo" over fibre'), Label("Client location")
-    ]
+    at: Annotated[Text, Usual('"gs/Tokyo"'), Label("Client location")]
     """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the endpoint of a replica,
     such as lab/0 or its name in `network.file`. Without any satellite, gs/NAME means net/NAME."""
-    to: Annotated[Text, Usual('"replica/3"', "by default the nearest"), Label("Client's replica")] = "nearest"
+    to: Annotated[Text, Usual('"replica/3"'), Label("Client's replica")] = "nearest"
     """Replica that the client submits to, such as replica/3 or only its number. nearest is the replica with the least
     delay when a transaction is sent, whether it is up or not."""
     transactions_per_s: Annotated[
         Positive | None,
-        Usual("10", "its load; leave out workload.transactions_per_s"),
+        Usual("10"),
         Label("Client load"),
         Varied("Block size"),
     ] = None

@@ -155,6 +155,14 @@ def test_no_key_is_named_that_every_shell_overrules():
     assert "network.isl_rate_gbps" not in text
 
 
+def test_a_value_that_many_keys_know_belongs_to_none():
+    assert "must be one of" in told(written(LAB, "network.dissemination=none"))
+
+
+def test_a_table_of_cities_is_one_value():
+    assert told(written(NO_GROUPS, "committee.sites={Paris=3}")).endswith("; write cities = { … } in [[committee]]")
+
+
 def test_a_city_as_a_region_is_pointed_to_its_key():
     assert 'write cities = "Tokyo"' in told({"committee": [{"on": "terrestrial", "region": "Tokyo"}]})
 

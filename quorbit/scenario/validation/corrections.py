@@ -75,20 +75,23 @@ def _find_guesses(mistake: Mistake, loading: Loading) -> Iterator[tuple[Mistake,
     """Yield an unknown key, each key of an unknown table, or a key that has the value of a neighbour."""
     path, value = mistake.path, loading.layers.get(mistake.path)
     names = tuple(part for part in path if isinstance(part, str))
+    is_refused_text = isinstance(value, str) and value == mistake.value
+    if not mistake.is_unknown and not is_refused_text:
+        return
+    owners = [key for key in scenario_keys() if key.knows(value)]
     if mistake.is_unknown:
-        is_table = isinstance(value, dict | list) and not mistake.misspelt
+        is_table = not owners and not mistake.misspelt
         inside = [each for each in walk(value, path) if _is_key(*each)] if is_table else []
         for inner, each in inside or [(path, value)]:
             tables = " ".join(map(str, inner[len(path) - 1 : -1]))
             words = words_of(tables) | words_of_name(str(inner[-1]))
             yield mistake, Guess(inner, each, names[:-1], words, unit_of(str(inner[-1])))
-    elif isinstance(value, str) and value == mistake.value:
-        own = [key for key in scenario_keys() if key.path == names]
-        is_off_menu = all(key.menu and not key.knows(value) for key in own)
-        owners = [key for key in scenario_keys() if key.path[0] == path[0] and key.knows(value)]
-        if is_off_menu and len(owners) == 1:
-            reworded = replace(mistake, text=f"is a value of {key_text(owners[0].path)}")
-            yield reworded, Guess(path, value, names[:1], frozenset(), unit_of(""))
+        return
+    is_of_a_neighbour = len(owners) == 1 and owners[0].path[0] == path[0]  # a word such as "none" has many owners
+    is_off_menu = all(key.menu and key not in owners for key in scenario_keys() if key.path == names)
+    if is_of_a_neighbour and is_off_menu:
+        reworded = replace(mistake, text=f"is a value of {key_text(owners[0].path)}")
+        yield reworded, Guess(path, value, names[:1], frozenset(), unit_of(""))
 
 
 def _is_key(path: KeyPath, value: object) -> bool:
@@ -122,7 +125,8 @@ def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[De
     used = UsedParts(draft)
     failed = [need for need in _LINKS if not _holds(need, used)]
     lacking = {key.label for key in keys if any(need in failed for need in key.needs)}
-    return [key for key in keys if key.path[-1] == guess.path[-1] or (key.label not in lacking and _counts(key, used))]
+    excluded = {key.path for key in keys if key.label in lacking or _is_overruled(key, used)}
+    return [key for key in keys if key.path not in excluded or key.path[-1] == guess.path[-1]]
 
 
 def _has_table(key: Declared, draft: Scenario) -> bool:
@@ -140,9 +144,9 @@ def _keys_of_other_models(loading: Loading) -> set[KeyPath]:
     return {("network", name) for name, _ in keys if (name, True) not in keys}
 
 
-def _counts(key: Declared, used: UsedParts) -> bool:
-    """Return False for a key of `[network]` that all shells or stations overrule with their own."""
-    return key.path[0] != "network" or all(_holds(need, used) for need in key.needs if need.outranked)
+def _is_overruled(key: Declared, used: UsedParts) -> bool:
+    """Return True for a key of `[network]` that all shells or stations overrule with their own."""
+    return key.path[0] == "network" and not all(_holds(need, used) for need in key.needs if need.outranked)
 
 
 def _holds(need: Needs, used: UsedParts) -> bool:
@@ -233,7 +237,7 @@ def _show_correction(finding: _Finding, loading: Loading) -> Mistake:
 
 def _show_nearest(findings: Sequence[_Finding], loading: Loading) -> Iterator[Mistake]:
     """Yield the mistakes with their nearest keys. A guess that several tables repeat gets them once."""
-    listed = set()
+    listed: set[tuple[KeyPath, frozenset[str]]] = set()
     for mistake, guess, nearest, _, _ in findings:
         if not mistake.is_unknown or (guess.table, guess.words) in listed:
             yield replace(mistake, path=guess.path)
