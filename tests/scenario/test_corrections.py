@@ -110,7 +110,7 @@ def test_a_study_file_gets_the_correction(tmp_path, capsys):
         pytest.param(LAB, "compute.execute_ms=1", "execute_us = 1000", id="no effect"),
         pytest.param(LAB, "network.peers=16", "gossip.peers", id="no effect, and the default"),
         pytest.param(MINING | {"committee": [{"count": 4}]}, "network.delay_s=1", "delay_ms = 1000", id="no orbit"),
-        pytest.param(ORBIT, "network.isl_peak_rate_mbps=500", "isl_rate_gbps = 0.5", id="an unknown word"),
+        pytest.param(GROUND, "network.isl_peak_rate_mbps=500", "isl_rate_gbps = 0.5", id="an unknown word"),
         pytest.param(NO_GROUPS, "network.rtt_ms=10", "delay_ms", id="a word of another meaning"),
         pytest.param(FIBRE, "committee.leader=Tokyo", 'cities = "Tokyo"', id="only the value is known"),
         pytest.param(LAB, "view_timeout=3", "timeout_ms", id="no unit"),
@@ -153,6 +153,11 @@ def test_no_key_is_named_that_every_shell_overrules():
     text = told(ORBIT, ["shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5"])
     assert "shell.0.isl_rate_gbps=0.005" in text
     assert "network.isl_rate_gbps" not in text
+
+
+def test_only_a_close_spelling_is_a_typo():
+    assert told(written(LAB, "workload.block_byte=1")).endswith('did you mean "block_bytes"?')
+    assert "did you mean" not in told(written(LAB, "workload.block_reward=1", "network.jitter_ms=1"))
 
 
 def test_a_value_that_many_keys_know_belongs_to_none():

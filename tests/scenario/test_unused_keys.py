@@ -128,7 +128,7 @@ def test_a_study_warns_only_of_a_key_that_acts_in_no_variant(tmp_path):
 @pytest.mark.parametrize(
     ("keys", "words"),
     [
-        ({"consensus": {"timeout_commit": "1s"}}, "say consensus.parameters.timeout_commit_ms, with a number in ms"),
+        ({"consensus": {"timeout_commit": "1s"}}, r"are:\s+parameters.timeout_commit_ms in \[consensus]"),
         ({"committee": [{"name": "producers", "weight": ["10710000", "9597732"]}]}, "has entries that are text"),
     ],
 )
