@@ -66,7 +66,7 @@ CORRECTED = [
     (LAB, "network.transport=quic", 'transport.kind = "quic" in [network]'),
     (LAB, "consensus=raft", 'protocol = "raft" in [consensus]'),
     (LAB | {"fault": [{"target": "replica/1"}]}, "fault.kind=silent", 'behaviour = "silent" in [[fault]]'),
-    (NO_GROUPS, 'committee.regions=["Paris","Rome"]', 'cities = ["Paris", "Rome"] in [[committee]]'),
+    (NO_GROUPS, 'committee.regions=["us-east-1"]', 'cities = ["us-east-1"] in [[committee]]'),
 ]
 
 

@@ -9,7 +9,7 @@ from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.checks.exclusions import allows
 from quorbit.scenario.checks.protocol import check_own_parameters, facts_of, is_lottery
-from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.cities import find_place, suggest_city
 from quorbit.scenario.constellations import ALL_SHELLS
 from quorbit.scenario.features import Feature
 from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
@@ -108,7 +108,7 @@ def _check_region(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
     network = places.draft.network
     if network.model != "internet":
         if block.region is not None:
-            remedy = f'for that place, write cities = "{block.region}"' if find_city(block.region) else ""
+            remedy = f'for that place, write cities = "{block.region}"' if find_place(block.region) else ""
             yield Mistake((*path, "region"), 'needs [network] model = "internet"', block.region, remedy)
     elif block.region is None:
         yield Mistake((*path, "region"), 'missing; model = "internet" needs it')

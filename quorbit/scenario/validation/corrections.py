@@ -20,7 +20,7 @@ from quorbit.scenario.mistakes import Mistake, ScenarioError, key_text, value_te
 from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.overrides import Setting, apply_override
 from quorbit.scenario.unused import needs
-from quorbit.scenario.unused.keys import idle_keys, unused_keys
+from quorbit.scenario.unused.keys import idle_keys
 from quorbit.scenario.unused.used_parts import UsedParts
 from quorbit.scenario.validation.key_names import convert, unit_of, words_of, words_of_name
 from quorbit.scenario.validation.key_search import (
@@ -185,11 +185,10 @@ def _loads_and_acts(findings: Sequence[_Finding], loading: Loading) -> bool:
     if has_code or max([len(tables_at(loading.tables, "ground_station")), *counts]) > _MOST_HOSTS:
         return False
     try:
-        corrected = loading.load(given)
+        idle = idle_keys(loading.load(given))
     except ScenarioError:
         return False
-    is_idle = any(path[: len(new)] == new for path in idle_keys(corrected) for new in new_values)
-    return not is_idle and not unused_keys(corrected)  # a new key may also switch off an old one
+    return not any(path[: len(new)] == new for path in idle for new in new_values)
 
 
 def _correct_input(findings: Sequence[_Finding], loading: Loading) -> Input | None:

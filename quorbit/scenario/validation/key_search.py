@@ -16,7 +16,7 @@ from quorbit.network.space.isl import ISL_RULES
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import PARAMETERS
-from quorbit.scenario.cities import find_city
+from quorbit.scenario.cities import find_place
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import Holds, Label, Usual
 from quorbit.scenario.models import Scenario
@@ -93,7 +93,7 @@ class Declared(NamedTuple):
         if self.path != _CITIES:
             return isinstance(value, str) and value in self.menu
         names = list(value) if isinstance(value, list | dict) else [value]
-        return any(isinstance(name, str) and find_city(name) for name in names)
+        return any(isinstance(name, str) and find_place(name) for name in names)
 
     def covers(self, guess: Guess) -> bool:
         """Return True if the declaration has each word of the guess."""
