@@ -13,6 +13,8 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+lazy import tomli_w
+
 from quorbit.network.tables.json_and_toml import MAX_DEPTH, NestingError, check_nesting, parse_toml
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import key_text
@@ -177,6 +179,24 @@ def parse_value(written: str) -> object:
     if value.keys() != {"value"}:
         raise ValueError(f"{written!r} is not a TOML value; text needs quotes if it has spaces or signs")
     return value["value"]
+
+
+def format_value(value: object) -> str:
+    """Format a Python value as `parse_value` reads it, with a simple word left bare."""
+    plain = _to_toml_types(value)
+    is_word = isinstance(plain, str) and plain.isidentifier() and plain not in ("true", "false", "inf", "nan")
+    return str(plain) if is_word else format_toml_value(plain)
+
+
+def format_toml_value(value: object) -> str:
+    """Format a Python value in TOML, whole and on one line."""
+    match _to_toml_types(value):
+        case Mapping() as table:
+            return "{" + ",".join(f"{format_value(key)}={format_toml_value(each)}" for key, each in table.items()) + "}"
+        case list() as values:
+            return f"[{','.join(map(format_toml_value, values))}]"
+        case plain:
+            return tomli_w.dumps({"value": plain}).removeprefix("value = ").strip()
 
 
 def _is_file(value: object, key: str | int) -> bool:

@@ -48,7 +48,7 @@ CORRECTED = [
     (LAB, "duration_hours=0.5", "duration_s = 1800 at the top of the file"),
     (LAB, "network.loss_percent=2", "loss = 0.02 in [network]"),
     (ORBIT, "network.isl_rate_mbps=50", "isl_rate_gbps = 0.05 in [network]"),
-    (CRASH, "fault.window_ms=[500,1500]", "window_s = [0.5, 1.5] in [[fault]]"),
+    (CRASH, "fault.window_ms=[500,1500]", "window_s = [0.5,1.5] in [[fault]]"),
     # Another table
     (LAB, "committee.duration_s=5", "duration_s = 5 at the top of the file"),
     (LAB, "consensus.parameters.delta_ms=50", "delta_ms = 50 in [consensus]"),
@@ -67,6 +67,9 @@ CORRECTED = [
     (LAB, "consensus=raft", 'protocol = "raft" in [consensus]'),
     (LAB | {"fault": [{"target": "replica/1"}]}, "fault.kind=silent", 'behaviour = "silent" in [[fault]]'),
     (NO_GROUPS, 'committee.regions=["us-east-1"]', 'cities = ["us-east-1"] in [[committee]]'),
+    # A table, and a long list
+    (NO_GROUPS, "committee.regions={us-east-1=2}", 'cities = {"us-east-1"=2} in [[committee]]'),
+    (NO_GROUPS, f"committee.sites={['Tokyo'] * 9}", f"cities = [{','.join(['"Tokyo"'] * 9)}] in [[committee]]"),
 ]
 
 
@@ -165,7 +168,7 @@ def test_a_value_that_many_keys_know_belongs_to_none():
 
 
 def test_a_table_of_cities_is_one_value():
-    assert told(written(NO_GROUPS, "committee.sites={Paris=3}")).endswith("; write cities = { … } in [[committee]]")
+    assert told(written(NO_GROUPS, "committee.sites={Paris=3}")).endswith("; write cities = {Paris=3} in [[committee]]")
 
 
 def test_a_city_as_a_region_is_pointed_to_its_key():

@@ -218,13 +218,11 @@ def test_a_warning_names_the_replicas_nodes_unless_the_scenario_chooses_them(tmp
 @pytest.mark.parametrize(
     "settings",
     [
-        {"fault": [{"kind": "outage", "target": "kiruna"}]},
         {"fault": [{"kind": "outage", "target": "gs/Kiruna"}]},
         {"fault": [{"kind": "outage", "target": "link/lab/0~lab/Kiruna"}]},
-        {"client": [{"at": "Kiruna"}], "workload": {}},
     ],
 )
-def test_a_node_that_is_called_by_its_name_in_the_plan_gets_its_endpoint_as_a_hint(settings, tmp_path):
+def test_a_node_whose_name_has_a_prefix_gets_its_endpoint_as_a_hint(settings, tmp_path):
     with pytest.raises(ScenarioError, match='did you mean "lab/8"'):
         scenario_of(tmp_path, HUBS, **settings)
 

@@ -16,9 +16,9 @@ from quorbit.scenario.merge.conflicts import COMMAND
 from quorbit.scenario.merge.kept_input import names_of_code
 from quorbit.scenario.merge.layers import Input, table_at, tables_at, value_at, walk
 from quorbit.scenario.merge.rules import Loading
-from quorbit.scenario.mistakes import Mistake, ScenarioError, key_text, value_text
+from quorbit.scenario.mistakes import Mistake, ScenarioError, key_text
 from quorbit.scenario.models import Consensus, Scenario
-from quorbit.scenario.overrides import Setting, apply_override
+from quorbit.scenario.overrides import Setting, apply_override, format_toml_value, format_value
 from quorbit.scenario.unused import needs
 from quorbit.scenario.unused.keys import idle_keys
 from quorbit.scenario.unused.used_parts import UsedParts
@@ -259,9 +259,8 @@ def _format(key: Declared, value: object, guess: Guess, loading: Loading) -> str
     """Write a key, with its `value` unless that is None, as an override or as a line of the file."""
     if any(guess.path[: len(path)] == path for path in loading.layers.overrides):
         dotted = ".".join(map(str, _place(key, guess)))
-        text = value if isinstance(value, str) and value.isidentifier() else value_text(value)
-        return dotted if value is None else shlex.quote(f"{dotted}={text}")
+        return dotted if value is None else shlex.quote(f"{dotted}={format_value(value)}")
     table, *rest = key.path
     name = key_text(tuple(rest) or key.path)
-    line = name if value is None else f"{name} = {value_text(value)}"
+    line = name if value is None else f"{name} = {format_toml_value(value)}"
     return f"{line} in {table_header(str(table))}" if rest else f"{line} at the top of the file"
