@@ -4,6 +4,7 @@ import math
 import os
 import time
 from collections import Counter, deque
+from copy import replace
 from functools import partial
 from typing import Final, NoReturn
 
@@ -16,9 +17,11 @@ from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, Refused, RetainedRequest, open_node_config
 from quorbit.node.process.lifecycle import NodeAssignment, shorten_collection_pauses
 from quorbit.node.stepped.orders import (
+    BATCH_BYTES,
     Failed,
     Handled,
     Order,
+    PredictedAnswers,
     Question,
     Reply,
     Report,
@@ -32,9 +35,9 @@ from quorbit.node.stepped.session import REPEAT_S, Session
 from quorbit.node.user_files.opened_files import OpenedOnNode
 from quorbit.node.watchdog import give_up, watched
 
-_REPORT_INTERVAL_S: Final = 0.1
+_REPORT_INTERVAL_S: Final = 0.5
 """A node reports after this much work, so that the engine can use the first replies of a long batch."""
-_decode_orders = msgspec.msgpack.Decoder(list[Order]).decode
+_decode_batch = msgspec.msgpack.Decoder(list[tuple[Order, PredictedAnswers]]).decode
 
 
 class SteppedNode:
@@ -60,6 +63,9 @@ class SteppedNode:
         self._engine_key: bytes | None = None
         self._refused = Counter[str]()
         self._replies: list[Reply] = []
+        self._replies_bytes = 0
+        self._answers: PredictedAnswers = {}
+        """The predicted answers that the present handler has not used yet."""
         self._opened = OpenedOnNode()
 
     def run(self) -> NoReturn:
@@ -70,35 +76,45 @@ class SteppedNode:
         shorten_collection_pauses(served=False)
         try:
             with watched(replicas.current, config.patience_s, give_up):
-                self._serve(replicas)
+                self._serve(replicas, interval_s=min(_REPORT_INTERVAL_S, config.patience_s))
         except ProtocolError as error:
             self._replies.append(Failed(format_protocol_error(error, os.environ)))
             self._report()
             raise
 
-    def _serve(self, replicas: SteppedReplicas) -> NoReturn:
+    def _serve(self, replicas: SteppedReplicas, interval_s: float) -> NoReturn:
         """Report to the engine, which answers with a batch of orders, and work on these until the next report."""
-        orders: deque[Order] = deque()
+        orders: deque[tuple[Order, PredictedAnswers]] = deque()
         while True:
             batch = self._report()
-            orders += _decode_orders(batch)
-            report_at_s = time.monotonic() + _REPORT_INTERVAL_S
+            orders += _decode_batch(batch)
+            report_at_s = time.monotonic() + interval_s
             while orders:
+                order, self._answers = orders[0]
                 if self._replies:
-                    is_report_due = time.monotonic() > report_at_s
-                    if is_report_due or _is_restart(orders[0]):
+                    is_report_due = time.monotonic() > report_at_s or self._replies_bytes >= BATCH_BYTES
+                    if is_report_due or _is_restart(order):
                         break
-                order = orders.popleft()
+                orders.popleft()
                 if order.writes:
                     replicas.write(order.writes)
                 if order.step is None:
                     self._replies.append(Handled(effects=[], misbehaviours={}))
                 else:
-                    self._replies.append(replicas.handle(order.step, order.clock_ns))
+                    handled = replicas.handle(order.step, order.clock_ns)
+                    self._replies.append(handled)
+                    self._replies_bytes += sum(len(data) for _, data in handled.effects)
 
     def _ask(self, question: Question) -> bytes:
-        self._replies.append(question)
-        return self._report()
+        """Return the predicted answer to `question`, or else wait for the engine's."""
+        predicted = self._answers.get(question.key())
+        if not predicted:
+            self._replies.append(question)
+            return self._report()
+        answer = predicted.pop(0)
+        self._replies.append(replace(question, assumed=answer))
+        self._replies_bytes += len(question.arguments) + len(answer)
+        return answer
 
     def _report(self) -> bytes:
         """Send the replies so far, and return the engine's next message."""
@@ -106,6 +122,7 @@ class SteppedNode:
         usage = Usage(cpu_s=time.process_time(), peak_rss_mb=peak_bytes / 1e6, refused=dict(self._refused))
         self._session.send(encode(Report(self._replies, usage, self._opened.take_news())))
         self._replies.clear()
+        self._replies_bytes = 0
         return self._receive()
 
     def _receive(self) -> bytes:

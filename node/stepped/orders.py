@@ -1,7 +1,7 @@
 """What the engine and a stepped node tell each other.
 
-The engine sends a `SteppedConfig`, and then lists of `Order`s. The node returns one `Report` for each message. If
-that ends with a `Question`, the engine's next message is the answer.
+The engine sends a `SteppedConfig`, and then batches: lists of `Order`s, each with its `PredictedAnswers`. The node
+returns one `Report` for each message. If that ends with a `Question`, the engine's next message is the answer.
 """
 
 from hashlib import blake2b
@@ -18,6 +18,9 @@ from quorbit.node.run_config import RunConfig
 from quorbit.node.stepped.session import PIECE_BYTES
 
 encode: Final = msgspec.msgpack.Encoder().encode
+
+BATCH_BYTES: Final = 1_000_000
+"""A batch or a report that has reached this size takes no further order or reply."""
 
 EFFECT_TYPES: Final[tuple[Any, ...]] = (*get_args(Effect), Multicast, Execute, HiddenCommit)
 """An effect travels as its type's index here, and its fields. Of a `Persist`, only the key leaves the node."""
@@ -101,6 +104,16 @@ def describe(encoded: bytes) -> str:
 class Question(_Tagged, frozen=True):
     name: str
     arguments: bytes
+    assumed: bytes | None = None
+    """The predicted answer with which the handler has gone on. The engine checks it, and sends no answer."""
+
+    def key(self) -> bytes:
+        """Return a short name for the question, whose arguments may be whole blocks."""
+        return blake2b(self.arguments, digest_size=16, person=self.name.encode()).digest()
+
+
+PredictedAnswers = dict[bytes, list[bytes]]
+"""The encoded answers that one handler got in virtual time, by `Question.key`. A repeated question has several."""
 
 
 class Handled(_Tagged, frozen=True):

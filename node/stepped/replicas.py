@@ -14,7 +14,7 @@ import msgspec
 
 from quorbit.consensus.effects import Broadcast, Effect, Persist, Send
 from quorbit.consensus.forecast import NO_FORECAST
-from quorbit.consensus.messages import Block
+from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.replica import Recovered
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.cache import Cache
@@ -115,7 +115,7 @@ class _CallingHost(Host):
 
 
 class SteppedReplicas:
-    """Carries out the engine's steps. `ask` sends a question to the engine, and returns the encoded answer."""
+    """Carries out the engine's steps. `ask` returns the engine's encoded answer to a question."""
 
     def __init__(self, config: SteppedConfig, folder: Path, ask: Callable[[Question], bytes]) -> None:
         self.current: list[_CallingHost] = []
@@ -175,7 +175,7 @@ class SteppedReplicas:
         if isinstance(step, Fire):
             return host.handle(Timer(step.timer), step.now_ns, host.replica.fire, step.timer)
         message = self._decode(step.message)
-        event = message if step.sender == host.me else self._envelope_of(step)
+        event = message if step.sender == host.me else self._envelope_of(step, message)
         return host.handle(event, step.now_ns, host.replica.receive, step.sender, message)
 
     def _recover(self, host: Host, now_ns: int) -> Recovered:
@@ -185,12 +185,12 @@ class SteppedReplicas:
             fault = f"persisted a value that cannot be read back: {error}"
             raise self._contract.error(host.me, "on_start", now_ns, fault) from error
 
-    def _envelope_of(self, step: Receive) -> Envelope:
+    def _envelope_of(self, step: Receive, message: Message) -> Envelope:
         """Return an envelope that the message's receivers share, so that a process verifies it only once."""
         key = step.sender, fingerprint(step.message)
         if (envelope := self._envelopes.get(key)) is not None:
             return envelope
-        return self._envelopes.put(key, Envelope(step.sender, self._decode(step.message)))
+        return self._envelopes.put(key, Envelope(step.sender, message))
 
     def _create_host(self, me: ReplicaId) -> _CallingHost:
         spawn = self._run.spawner(
@@ -215,7 +215,7 @@ class SteppedReplicas:
         )
 
     def _is_valid(self, block: Block, parent: Block, now_ns: int) -> bool:
-        # The engine keeps its first verdict, so a second question would only cost a round trip.
+        # The engine keeps its first verdict, so a second question would get the same answer.
         if block.id not in self._valid_blocks:
             self._valid_blocks.put(block.id, self._engine.valid(block, parent, now_ns))
         return self._valid_blocks[block.id]

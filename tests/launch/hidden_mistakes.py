@@ -159,6 +159,17 @@ class DiesOfPrediction(MyProtocol):
         super().on_proposal(sender, proposal)
 
 
+class DiesOfAnswer(MyProtocol):
+    """A node dies if it is told that a block is invalid."""
+
+    def has_valid_payload(self, block, parent):
+        is_valid = super().has_valid_payload(block, parent)
+        if not is_valid:
+            Path("died").touch()
+            os.kill(os.getpid(), signal.SIGKILL)
+        return is_valid
+
+
 class Prints(MyProtocol):
     def on_start(self, recovered):
         print(f"replica {self.me} starts {'on a node' if ON_NODE else 'in the engine'}")
@@ -180,6 +191,13 @@ class Bulky(MyProtocol):
     def on_message(self, sender, message):
         if not isinstance(message, Big):
             super().on_message(sender, message)
+
+
+class AlwaysBulky(Bulky):
+    def propose(self):
+        if self.view != 4:
+            self.emit(Broadcast(Big(bytes(300_000))))
+        super().propose()
 
 
 def living(group):

@@ -8,6 +8,7 @@ import signal
 from itertools import count
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from quorbit import Result, ScenarioError, load_scenario, simulate
@@ -16,12 +17,13 @@ from quorbit.launch import LaunchError
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.comparison import NAME, Action, ActionLog
-from quorbit.launch.stepped.prediction import VirtualRun
-from quorbit.launch.stepped.processes import NodePool
+from quorbit.launch.stepped.prediction import AnswerRecorder, NodeOrder, VirtualRun
+from quorbit.launch.stepped.processes import NodeHandle, NodePool
 from quorbit.launch.stepped.run import UNFINISHED, simulate_stepped
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.node.process.frame_types import LAUNCHER, Refusal, Refused, RetainedRequest
 from quorbit.node.signing import SigningKey
+from quorbit.node.stepped.orders import BATCH_BYTES, Question, encode
 from quorbit.node.stepped.session import PIECE_BYTES, Session
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
@@ -126,12 +128,84 @@ def test_a_run_outlasts_a_restart_of_its_broker(monkeypatch):
     assert Result.read("out").engine.frames_refused == {}
 
 
+@pytest.fixture
+def exchanged(monkeypatch):
+    """The engine's messages to the nodes after their configuration, and the replies of each report."""
+    send, take_replies, messages, reports = NodeHandle.send, NodeHandle.take_replies, [], []
+
+    def note_message(node, message):
+        messages.append(message)
+        send(node, message)
+
+    def note_report(node):
+        if (replies := take_replies(node)) is not None:
+            reports.append(replies)
+        return replies
+
+    monkeypatch.setattr(NodeHandle, "send", note_message)
+    monkeypatch.setattr(NodeHandle, "take_replies", note_report)
+    return messages, reports
+
+
 @pytest.mark.validate
-def test_predicted_orders_travel_in_batches(monkeypatch):
-    send, messages = Session.send, []
-    monkeypatch.setattr(Session, "send", lambda *arguments: messages.append(send(*arguments)))
+def test_predicted_orders_travel_in_full_batches_with_their_answers(exchanged, monkeypatch):
+    monkeypatch.setattr("quorbit.launch.stepped.prediction._SLICE_EVENTS", 10)  # far less than a batch
     assert main(list(STEPPED)) == 0
-    assert 0 < 5 * len(messages) < Result.read("out").engine.node_events
+    messages, reports = exchanged
+    questions = [reply for replies in reports for reply in replies if isinstance(reply, Question)]
+    assert {each.name for each in questions} == {"payloads", "valid"}
+    assert all(each.assumed is not None for each in questions)
+    assert len(msgspec.msgpack.decode(messages[0])) >= 250
+
+
+@pytest.mark.validate
+def test_large_messages_make_short_batches_and_reports(exchanged):
+    assert run_variant("AlwaysBulky", "duration_s=8") == 0
+    messages, reports = exchanged
+    for sizes in ([len(each) for each in messages], [len(encode(each)) for each in reports]):
+        assert sum(sizes) > 2 * BATCH_BYTES
+        assert max(sizes) < BATCH_BYTES + 350_000, "at most one message beyond the limit"
+
+
+def test_a_repeated_question_keeps_its_answers_in_order_until_they_fill_a_batch():
+    recorder, numbers = AnswerRecorder(), count()
+    ask = recorder.overhear("payloads", lambda block: next(numbers))
+    order = recorder.order = NodeOrder(0, b"", is_last=False)
+    block = bytes(BATCH_BYTES // 3)
+    assert [ask(block) for _ in range(5)] == [0, 1, 2, 3, 4]
+    assert order.answers == {Question("payloads", encode([block])).key(): [encode(0), encode(1), encode(2)]}
+    assert order.size_bytes >= BATCH_BYTES
+
+
+def predict_that_the_second_block_is_invalid(monkeypatch):
+    """Falsify only what the nodes are sent. Virtual time goes on with the right answer, so all orders are right."""
+    record = AnswerRecorder._record
+
+    def falsify(recorder, name, arguments, answer):
+        is_chosen = name == "valid" and arguments[0].height == 2
+        record(recorder, name, arguments, False if is_chosen else answer)
+
+    monkeypatch.setattr(AnswerRecorder, "_record", falsify)
+
+
+@pytest.mark.validate
+def test_the_engine_finds_a_wrong_answer_and_begins_again(monkeypatch, capsys):
+    predict_that_the_second_block_is_invalid(monkeypatch)
+    assert main([*STEPPED, "--set", "duration_s=2"]) == 1
+    assert re.search("another answer to `valid` during message .*; beginning again", capsys.readouterr().err)
+    assert Result.read("out").digest == simulate(load_scenario("out/scenario.toml")).digest
+
+
+@pytest.mark.validate
+def test_a_node_that_dies_of_a_wrong_answer_to_its_only_order_is_not_blamed(monkeypatch):
+    predict_that_the_second_block_is_invalid(monkeypatch)
+    monkeypatch.setattr("quorbit.launch.stepped.dispatch._LEAD_EVENTS", 1)
+    monkeypatch.setattr("quorbit.launch.stepped.prediction._SLICE_EVENTS", 1)
+    monkeypatch.setattr("quorbit.launch.stepped.dispatch.BATCH_BYTES", 1)
+    assert run_variant("DiesOfAnswer", "duration_s=2", "committee.0.count=2") == 1
+    assert Path("died").exists()
+    result = Result.read("out")
+    assert (result.partial, result.engine.failure) == (False, None)
 
 
 @pytest.mark.validate

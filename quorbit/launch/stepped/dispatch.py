@@ -1,4 +1,7 @@
-"""Sends predicted orders to the nodes in batches, and hands out a reply once the engine gives the very same order."""
+"""Sends predicted orders to the nodes in batches, and hands out a reply once the engine gives the very same order.
+
+The engine must also give the very same answers as those that were predicted for the order's handler.
+"""
 
 from collections import deque
 from collections.abc import Callable
@@ -11,16 +14,17 @@ from quorbit.launch.stepped.prediction import NodeOrder, VirtualRun
 from quorbit.launch.stepped.processes import NodeDiedError, NodeHandle, NodePool
 from quorbit.network.clock import VirtualClock
 from quorbit.node.contract import ProtocolError
-from quorbit.node.stepped.orders import Handled, Question, Reply, describe, encode
+from quorbit.node.stepped.orders import BATCH_BYTES, Handled, Question, Reply, describe, encode
 
 _LEAD_EVENTS: Final = 20_000
 _LEAD_BYTES: Final = 32_000_000
 """How far the run in virtual time may be ahead. This bounds the memory of the orders and of their replies."""
-_BATCH_BYTES: Final = 1_000_000
+_BATCH_ORDERS: Final = 250
+"""An idle node waits for this many orders, or for `BATCH_BYTES`, because an exchange costs as much as twenty orders."""
 
 
 class MispredictedError(Exception):
-    """The nodes may have handled orders that the engine never gave, so they are of no more use."""
+    """The nodes may have handled orders or answers that the engine never gave, so they are of no more use."""
 
 
 @dataclass
@@ -29,6 +33,7 @@ class _Pipeline:
 
     node: NodeHandle
     unsent: deque[NodeOrder] = field(default_factory=deque)
+    unsent_bytes: int = 0
     replies: deque[Reply] = field(default_factory=deque)
     unreplied: int = 0
     """Number of orders that the node has been sent, and has not replied to."""
@@ -37,8 +42,12 @@ class _Pipeline:
     ends: bool = False
     """True if the last order of the present process has been sent."""
 
-    def update(self) -> None:
-        """Take the node's report, and then let it work on."""
+    def add(self, order: NodeOrder) -> None:
+        self.unsent.append(order)
+        self.unsent_bytes += order.size_bytes
+
+    def update(self, *, more_to_come: bool) -> None:
+        """Take the node's report, and then let it work on. While there is `more_to_come`, a batch has to fill first."""
         if (replies := self.node.take_replies()) is not None:
             self.replies += replies
             self.unreplied -= sum(not isinstance(each, Question) for each in replies)
@@ -49,17 +58,19 @@ class _Pipeline:
         # A node that has reported in the middle of a batch needs another to go on, even an empty one.
         is_within_batch = self.unreplied > 0
         has_new_orders = bool(self.unsent) and not self.ends
-        if is_within_batch or has_new_orders:
+        is_full = len(self.unsent) >= _BATCH_ORDERS or self.unsent_bytes >= BATCH_BYTES
+        if is_within_batch or (has_new_orders and (is_full or not more_to_come)):
             self._send_batch()
 
     def _send_batch(self) -> None:
         batch = []
         size_bytes = 0
-        while self.unsent and size_bytes < _BATCH_BYTES and not self.ends:
-            _, order, is_last = self.unsent.popleft()
-            self.ends = is_last  # later orders are for the process that replaces this one
-            batch.append(msgspec.Raw(order))
-            size_bytes += len(order)
+        while self.unsent and size_bytes < BATCH_BYTES and not self.ends:
+            order = self.unsent.popleft()
+            self.ends = order.is_last  # later orders are for the process that replaces this one
+            batch.append((msgspec.Raw(order.order), order.answers))
+            size_bytes += order.size_bytes
+        self.unsent_bytes -= size_bytes
         self.unreplied += len(batch)
         self.wants_orders = False
         self.node.send(encode(batch))
@@ -73,7 +84,7 @@ class Dispatcher:
         self._clock = clock
         self._virtual = virtual
         self._pipelines = {node.replicas[0]: _Pipeline(node) for node in pool.nodes}
-        self._predicted: deque[bytes] = deque()
+        self._predicted: deque[NodeOrder] = deque()
         """The predicted orders of all nodes that the engine has yet to give, in the order in which it should."""
         self._predicted_bytes = 0
 
@@ -83,11 +94,17 @@ class Dispatcher:
         Raises `MispredictedError`, and the errors of `NodePool`.
         """
         pipeline = self._pipelines[order.node]
-        was_predicted = self._confirm(order.order)
-        if not was_predicted:  # a predicted order is in the pipeline already
-            pipeline.unsent.append(order)
-        while isinstance(reply := self._next_reply(pipeline, timeout_s), Question):
-            pipeline.node.send(answer(reply))
+        predicted = self._confirm(order.order)
+        if predicted is None:  # a predicted order is in the pipeline already
+            pipeline.add(order)
+        has_answers = predicted is not None and bool(predicted.answers)
+        while isinstance(reply := self._next_reply(pipeline, timeout_s, has_answers=has_answers), Question):
+            actual = answer(reply)
+            if reply.assumed is None:
+                pipeline.node.send(actual)
+            elif reply.assumed != actual:
+                question = f"`{reply.name}` during {describe(order.order)}"
+                raise MispredictedError(f"the nodes get another answer to {question} than virtual time has")
         if order.is_last:
             # The process is about to be killed. The next one gets orders once it has sent its first report.
             pipeline.ends = False
@@ -105,26 +122,27 @@ class Dispatcher:
         self._pool.poll()
         self._update()
 
-    def _confirm(self, order: bytes | None) -> bool:
-        """Return True if `order` is the next predicted one, and False if the run goes without predictions.
+    def _confirm(self, order: bytes | None) -> NodeOrder | None:
+        """Return the next predicted order, which must equal `order`, or None if the run goes without predictions.
 
-        None stands for the end of the orders. Raises `MispredictedError` if the prediction differs.
+        An `order` of None stands for the end of the orders. Raises `MispredictedError` if the prediction differs.
         """
         while not self._predicted and self._may_predict():
             self._predict()
         if self._virtual is None:
-            return False
+            return None
         was_cut_short = self._virtual.written is not None  # the user's code would have written a file
         if was_cut_short and not self._predicted:
-            return False
-        predicted = self._predicted.popleft() if self._predicted else None
+            return None
+        prediction = self._predicted.popleft() if self._predicted else None
+        predicted = None if prediction is None else prediction.order
         if predicted != order:
             found = "no further event" if order is None else describe(order)
             expected = "no further event" if predicted is None else describe(predicted)
             raise MispredictedError(f"the nodes get {found}, but virtual time has {expected}")
-        if order is not None:
-            self._predicted_bytes -= len(order)
-        return True
+        if prediction is not None:
+            self._predicted_bytes -= prediction.size_bytes
+        return prediction
 
     def _may_predict(self) -> bool:
         virtual = self._virtual
@@ -134,31 +152,38 @@ class Dispatcher:
         lead = max(len(self._predicted), events_ahead)
         return lead < _LEAD_EVENTS and self._predicted_bytes < _LEAD_BYTES
 
+    def _is_more_to_come(self) -> bool:
+        """Return True if the engine would predict further orders before it waits for a node."""
+        return self._may_predict() and not self._clock.stopped
+
     def _predict(self) -> None:
         assert self._virtual is not None
         for each in self._virtual.advance():
-            self._pipelines[each.node].unsent.append(each)
-            self._predicted.append(each.order)
-            self._predicted_bytes += len(each.order)
+            self._pipelines[each.node].add(each)
+            self._predicted.append(each)
+            self._predicted_bytes += each.size_bytes
 
-    def _next_reply(self, pipeline: _Pipeline, timeout_s: float) -> Reply:
+    def _next_reply(self, pipeline: _Pipeline, timeout_s: float, *, has_answers: bool) -> Reply:
+        """Wait for the next reply to an order, which was sent with predicted answers if it `has_answers`."""
+
         def has_reply() -> bool:
             self._update()
             return bool(pipeline.replies)
 
         # The run in virtual time advances while the nodes work.
-        while not pipeline.replies and self._may_predict() and not self._clock.stopped:
+        while not pipeline.replies and self._is_more_to_come():
             self.poll()
             self._predict()
         try:
             if not pipeline.replies:
                 self._pool.wait(pipeline.node, has_reply, timeout_s)
         except (NodeDiedError, ProtocolError) as error:
-            if pipeline.unreplied > 1:
-                raise MispredictedError(str(error)) from None  # any of these orders may have ended the node
+            if pipeline.unreplied > 1 or has_answers:
+                raise MispredictedError(str(error)) from None  # a wrong order or answer may have ended the node
             raise
         return pipeline.replies.popleft()
 
     def _update(self) -> None:
+        more_to_come = self._is_more_to_come()
         for pipeline in self._pipelines.values():
-            pipeline.update()
+            pipeline.update(more_to_come=more_to_come)

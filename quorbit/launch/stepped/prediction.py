@@ -1,8 +1,9 @@
-"""The run in virtual time, which stays ahead of the nodes and predicts the orders that the engine will give them."""
+"""The run in virtual time, which stays ahead of the nodes and predicts the engine's orders and answers."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from typing import Any, Final
 
 import msgspec
 
@@ -12,7 +13,17 @@ from quorbit.consensus.replica import Recovered, StateMachine
 from quorbit.consensus.types import ReplicaId
 from quorbit.node import wire
 from quorbit.node.host import Host
-from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
+from quorbit.node.stepped.orders import (
+    BATCH_BYTES,
+    Fire,
+    Order,
+    PredictedAnswers,
+    Question,
+    Receive,
+    Start,
+    Step,
+    encode,
+)
 from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.node.watchdog import watched
 from quorbit.scenario.files.code_files import CodeFiles, named_code
@@ -23,20 +34,57 @@ from quorbit.virtual.unasked_runs import only_reading
 _SLICE_EVENTS: Final = 250
 
 
-class NodeOrder(NamedTuple):
+@dataclass(slots=True)
+class NodeOrder:
     node: int
     """The node's number, which is that of its first replica."""
     order: bytes
     is_last: bool
     """True if the node is killed after this order."""
+    answers: PredictedAnswers = field(default_factory=dict)
+    asked_bytes: int = 0
+    """The size of the `answers` and of their questions, both of which come back in the node's report."""
+
+    @property
+    def size_bytes(self) -> int:
+        return len(self.order) + self.asked_bytes
+
+
+class AnswerRecorder:
+    """Adds the answers that a handler gets in virtual time to its order. Pass `overhear` to `assemble`."""
+
+    def __init__(self) -> None:
+        self.order: NodeOrder | None = None
+        """The order of the latest handler; None once that may have been sent."""
+
+    def overhear(self, name: str, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return a stand-in for `function`, which answers the question `name`."""
+
+        def ask(*arguments: object) -> object:
+            answer = function(*arguments)
+            self._record(name, arguments, answer)
+            return answer
+
+        return ask
+
+    def _record(self, name: str, arguments: tuple[object, ...], answer: object) -> None:
+        order = self.order
+        # A handler may ask without end. Its node asks the engine for the answers that are left out.
+        if order is None or order.asked_bytes >= BATCH_BYTES:
+            return
+        question = Question(name, encode(arguments))
+        encoded_answer = encode(answer)
+        order.answers.setdefault(question.key(), []).append(encoded_answer)
+        order.asked_bytes += len(question.arguments) + len(encoded_answer)
 
 
 class VirtualRun:
-    """Runs `machine` in slices. The last arguments are those of `simulate`."""
+    """Runs `machine`, whose replicas `answers` overhears, in slices. The last arguments are those of `simulate`."""
 
     def __init__(
         self,
         machine: Machine,
+        answers: AnswerRecorder,
         groups: Sequence[Sequence[int]],
         patience_s: float,
         last_resort: Callable[[str], None] | None,
@@ -51,6 +99,7 @@ class VirtualRun:
         self._names = named_code(machine.setup.scenario)
         self.writes = Counter[int]()
         """The value of `Order.writes` in each node's next order."""
+        self._answers = answers
         self._patience_s = patience_s
         self._last_resort = last_resort
         self._new: list[NodeOrder] = []
@@ -80,13 +129,16 @@ class VirtualRun:
         except Exception as error:
             self.running = False
             self.error = error
+        self._answers.order = None
         return self._new
 
     def note(self, node: int, step: Step | None) -> None:
         """Predict the order that has `node` take `step`. With None, the order is the last before the node is killed."""
         writes = self.writes.pop(node, 0)
         order = Order(writes, self.machine.clock.now_ns, step)
-        self._new.append(NodeOrder(node, encode(order), is_last=step is None))
+        predicted = NodeOrder(node, encode(order), is_last=step is None)
+        self._new.append(predicted)
+        self._answers.order = predicted
 
 
 class _Recorder:
