@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,8 +10,9 @@ from quorbit import run_study, simulate
 from quorbit.cli import main
 from quorbit.commands.demo import NEXT
 from quorbit.example_menu import STUDIES
+from quorbit.launch import LaunchError
 from quorbit.scenario.models import values_toml
-from quorbit.study.demo import compare_on_nodes, describe_comparison, plan_demo, shown_case
+from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case
 from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.plan import plan_study
 from tests.study.verdicts import words_of
@@ -69,19 +71,64 @@ def test_the_demo_has_a_warm_transport_everywhere():
     assert {(each.network.transport.kind, each.network.transport.warm) for each in variants} == {("tcp", True)}
 
 
-def test_a_late_run_on_real_nodes_gives_no_number():
-    def result(p50, invalid=None):
-        return SimpleNamespace(
-            invalid=invalid, consensus=SimpleNamespace(finality_ms=SimpleNamespace(p50=p50, count=5))
-        )
+def result(p50=172.36, *, invalid=None, failure=None, partial=False, digest="a"):
+    finality = None if p50 is None else SimpleNamespace(p50=p50, count=5)
+    return SimpleNamespace(
+        scenario=None,
+        sky=None,
+        invalid=invalid,
+        partial=partial,
+        digest=digest,
+        engine=SimpleNamespace(failure=failure),
+        consensus=SimpleNamespace(finality_ms=finality, committed_blocks=5),
+    )
 
-    assert "(+3.1 ms, median of 5 blocks)" in describe_comparison(result(175.54), result(172.36))
-    assert "too busy" in describe_comparison(result(900, "late"), result(172.36))
+
+def sentence_after(monkeypatch, by_wall_clock, stepped):
+    """Return what the demo says if its runs on nodes have these results, or raise these errors."""
+    monkeypatch.setattr("quorbit.study.demo.simulate_on_nodes", Mock(side_effect=[by_wall_clock]))
+    monkeypatch.setattr("quorbit.study.demo.simulate_stepped", Mock(side_effect=[stepped]))
+    return compare_on_nodes(result())
+
+
+def test_a_punctual_run_on_real_nodes_gives_its_time(monkeypatch):
+    assert "(+3.1 ms, median of 5 blocks)" in sentence_after(monkeypatch, result(175.54), stepped=AssertionError())
+
+
+@pytest.mark.parametrize(
+    "by_wall_clock",
+    [result(900, invalid="late"), result(None), result(failure="silent", partial=True), LaunchError("not ready")],
+    ids=["late", "no_block", "silent", "not_ready"],
+)
+def test_a_busy_machine_gets_the_stepped_clock_and_no_time(by_wall_clock, monkeypatch):
+    sentence = sentence_after(monkeypatch, by_wall_clock, stepped=result())
+    assert "by the stepped clock" in sentence
+    assert " ms" not in sentence
+
+
+@pytest.mark.parametrize(
+    ("stepped", "words"),
+    [
+        (result(digest="b"), "the result differs from the simulation's"),
+        (result(failure="node 0 was killed", partial=True), "could not run on this machine: node 0 was killed"),
+    ],
+    ids=["differs", "fails"],
+)
+def test_a_stepped_run_that_goes_wrong_is_not_praised(stepped, words, monkeypatch):
+    assert words in sentence_after(monkeypatch, result(invalid="late"), stepped)
+
+
+def test_ctrl_c_on_real_nodes_ends_the_demo(monkeypatch):
+    with pytest.raises(KeyboardInterrupt):
+        sentence_after(monkeypatch, result(partial=True), stepped=AssertionError())
 
 
 @pytest.mark.validate
-def test_the_shown_case_runs_on_real_nodes_by_the_wall_clock():
+@pytest.mark.parametrize("is_late", [False, True], ids=["as_shipped", "late"])
+def test_the_shown_case_runs_on_real_nodes(is_late, monkeypatch):
     virtual = simulate(shown_case(plan_demo()))
     assert (virtual.scenario.mqtt.clock, virtual.warnings) == ("wall", [])
+    if is_late:
+        monkeypatch.setattr("quorbit.study.demo.simulate_on_nodes", lambda *_: result(invalid="late"))
     sentence = compare_on_nodes(virtual)
-    assert "too busy" in sentence or "in virtual time (+" in sentence
+    assert "the result equals the simulation's" in sentence or "in virtual time (+" in sentence
