@@ -57,6 +57,7 @@ JOBS: Final[dict[str, Job]] = {
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,
+    "stepped-pbft": stepped.small_pbft,
     "whole-orbit": chains.whole_orbit,
     "moving-miners": long_runs.miners,
     "meetings": long_runs.meetings,

@@ -1,4 +1,4 @@
-"""What the presets cost on stepped nodes, as a multiple of their wall time in virtual time. The target is at most 5."""
+"""What runs cost on stepped nodes, as a multiple of their cost in virtual time."""
 
 import json
 import time
@@ -6,9 +6,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from benchmarks.engine import command_cost
 from benchmarks.trees import Tree
 
 PRESETS: Final = ("bitcoin", "cardano", "cosmos_hub", "ethereum")
+_FEW_RUNS: Final = 2
+_MORE_RUNS: Final = 5
+"""The sizes of two studies, whose difference leaves out what a study costs only once."""
 
 
 def _run(tree: Tree, *words: str) -> tuple[str, float]:
@@ -20,6 +24,7 @@ def _run(tree: Tree, *words: str) -> tuple[str, float]:
 
 
 def presets(tree: Tree) -> dict[str, float]:
+    """Compare the presets' wall times. The target is at most 5."""
     # The cross-check would add the same time to both runs, and so flatter the ratio.
     plain = tree.without_reruns("run")
     ratios = {}
@@ -29,3 +34,26 @@ def presets(tree: Tree) -> dict[str, float]:
         assert digest == expected, f"{name} differs on stepped nodes"
         ratios[f"stepped-{name}"] = stepped_s / virtual_s
     return ratios
+
+
+def _cpu_s(tree: Tree, *words: str) -> float:
+    """Return the CPU seconds of all processes of a command, which has a new folder and so reuses no stored run."""
+    with TemporaryDirectory() as folder:
+        cpu_s, _ = command_cost(tree, Path(folder), *words)
+    return cpu_s
+
+
+def small_pbft(tree: Tree) -> dict[str, float]:
+    """Compare the CPU time of all processes. The targets are at most 5 for a run, and 3.5 for a study's further run."""
+    on_nodes = ("small_pbft", "--bus", "mqtt", "--set", "mqtt.broker=amqtt")  # the broker that every user has
+    study = ("sweep", *on_nodes, "--workers", "1", "--repeat")
+    simulation_s = _cpu_s(tree, "run", "small_pbft")
+    run_s = _cpu_s(tree, "run", *on_nodes)
+    few_runs_s = _cpu_s(tree, *study, str(_FEW_RUNS))
+    more_runs_s = _cpu_s(tree, *study, str(_MORE_RUNS))
+    further_run_s = (more_runs_s - few_runs_s) / (_MORE_RUNS - _FEW_RUNS)
+    return {
+        "small-pbft": simulation_s,
+        "small-pbft-nodes": run_s / simulation_s,
+        "small-pbft-study": further_run_s / simulation_s,
+    }
