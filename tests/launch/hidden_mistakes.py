@@ -10,7 +10,7 @@ from typing import ClassVar
 
 import msgspec
 
-from quorbit.protocol import Broadcast, Message, Persist, SetTimer
+from quorbit.protocol import Broadcast, Message, Persist, Send, SetTimer
 from quorbit.starter.my_protocol import MyProtocol
 
 SCENARIO = """
@@ -193,11 +193,16 @@ class Bulky(MyProtocol):
             super().on_message(sender, message)
 
 
-class AlwaysBulky(Bulky):
+class BulkyToLast(Bulky):
+    """Each of the other replicas sends the last one a large message in every view."""
+
     def propose(self):
-        if self.view != 4:
-            self.emit(Broadcast(Big(bytes(300_000))))
-        super().propose()
+        MyProtocol.propose(self)
+
+    def begin_view(self):
+        if self.me != 3:
+            self.emit(Send(3, Big(bytes(300_000))))
+        super().begin_view()
 
 
 def living(group):

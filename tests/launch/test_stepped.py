@@ -160,7 +160,9 @@ def test_predicted_orders_travel_in_full_batches_with_their_answers(exchanged, m
 
 @pytest.mark.validate
 def test_large_messages_make_short_batches_and_reports(exchanged):
-    assert run_variant("AlwaysBulky", "duration_s=8") == 0
+    """The receiver has a node of its own, so the senders' node gets small orders, and has large replies."""
+    crash = 'fault=[{kind="crash",target="replica/3",window_s=[3.5,3.6]}]'
+    assert run_variant("BulkyToLast", "duration_s=4", crash) == 0
     messages, reports = exchanged
     for sizes in ([len(each) for each in messages], [len(encode(each)) for each in reports]):
         assert sum(sizes) > 2 * BATCH_BYTES
