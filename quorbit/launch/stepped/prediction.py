@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
 import msgspec
@@ -34,14 +33,13 @@ from quorbit.virtual.unasked_runs import only_reading
 _SLICE_EVENTS: Final = 250
 
 
-@dataclass(slots=True)
-class NodeOrder:
+class NodeOrder(msgspec.Struct):
     node: int
     """The node's number, which is that of its first replica."""
     order: bytes
     is_last: bool
     """True if the node is killed after this order."""
-    answers: PredictedAnswers = field(default_factory=dict)
+    answers: PredictedAnswers = {}
     asked_bytes: int = 0
     """The size of the `answers` and of their questions, both of which come back in the node's report."""
 
