@@ -69,9 +69,6 @@ class AccountPlugin(BaseAuthPlugin, BaseTopicPlugin):  # type: ignore[misc]
         return user is not None and hmac.compare_digest(given, user["sha256"])
 
     async def topic_filtering(self, *, session: Session, topic: str, action: Action) -> bool:
-        if action == Action.RECEIVE:
-            # This was checked when the receiver subscribed.
-            return True
         user = self.config.users[session.username]
         allowed = user["may_write"] if action == Action.PUBLISH else user["may_read"]
         return any(covers(one, topic) for one in allowed)
@@ -91,8 +88,20 @@ class Subscriptions(dict[str, list[tuple[Session, int]]]):
         return [(topic, list(subscribers)) for topic, subscribers in super().items()]
 
 
+class BrokerWithoutDeliveryChecks(Broker):  # type: ignore[misc]
+    """Checks a receiver's permission only when it subscribes.
+
+    amqtt would start a task to ask its plugins about each delivery, which takes nearly half of a broadcast's time.
+    """
+
+    async def _topic_filtering(self, session: Session, topic: str, action: Action) -> bool:
+        if action == Action.RECEIVE:
+            return True
+        return bool(await super()._topic_filtering(session, topic, action))
+
+
 async def start_broker(settings: Settings) -> Broker:
-    broker = Broker(
+    broker = BrokerWithoutDeliveryChecks(
         {
             "listeners": {"default": {"type": "tcp", "bind": settings["bind"]}},
             "plugins": {f"{__name__}.{AccountPlugin.__name__}": {"users": settings["users"]}},

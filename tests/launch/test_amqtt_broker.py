@@ -1,11 +1,11 @@
-"""The replacement of amqtt's private table of subscriptions. Run this before raising the upper bound on amqtt."""
+"""The replacements of amqtt's private parts. Run this before raising the upper bound on amqtt."""
 
 import asyncio
 
 from amqtt.contexts import Action
 from amqtt.session import Session
 
-from quorbit.launch.amqtt_broker import AccountPlugin, start_broker
+from quorbit.launch.amqtt_broker import AccountPlugin, BrokerWithoutDeliveryChecks, start_broker
 
 
 async def test_a_message_reaches_all_subscribers_while_another_client_subscribes(monkeypatch):
@@ -16,7 +16,7 @@ async def test_a_message_reaches_all_subscribers_while_another_client_subscribes
         session.client_id = client
         await broker.add_subscription((topic_filter, 0), session)
 
-    async def subscribe_during_delivery(plugin, *, session, topic, action):
+    async def subscribe_during_delivery(broker, session, topic, action):
         if action != Action.RECEIVE:
             return True
         if topic == "end":
@@ -26,7 +26,7 @@ async def test_a_message_reaches_all_subscribers_while_another_client_subscribes
             await subscribe("newcomer", f"other/{len(offered)}")
         return False  # these sessions have no connection to send on
 
-    monkeypatch.setattr(AccountPlugin, "topic_filtering", subscribe_during_delivery)
+    monkeypatch.setattr(BrokerWithoutDeliveryChecks, "_topic_filtering", subscribe_during_delivery)
     broker = await start_broker({"bind": "127.0.0.1:0", "users": {}})
     try:
         for client, topic_filter in (("first", "vote"), ("second", "+"), ("last", "end")):
@@ -39,3 +39,25 @@ async def test_a_message_reaches_all_subscribers_while_another_client_subscribes
     finally:
         await broker.shutdown()
     assert offered == ["first", "second"]
+
+
+async def test_a_delivery_asks_no_plugin(monkeypatch):
+    asked, reached = [], asyncio.Event()
+
+    async def allow(plugin, *, session, topic, action):
+        asked.append(action)
+        return True
+
+    monkeypatch.setattr(AccountPlugin, "topic_filtering", allow)
+    broker = await start_broker({"bind": "127.0.0.1:0", "users": {}})
+    monkeypatch.setattr(broker, "_get_handler", lambda session: reached.set())  # the step after the permission
+    session = Session()
+    session.client_id = "receiver"
+    session.transitions.connect()
+    try:
+        await broker.add_subscription(("vote", 0), session)
+        await broker.internal_message_broadcast("vote", b"")
+        await asyncio.wait_for(reached.wait(), 60)
+    finally:
+        await broker.shutdown()
+    assert asked == [Action.SUBSCRIBE]
