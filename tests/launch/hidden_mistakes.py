@@ -166,7 +166,7 @@ class DiesOfAnswer(MyProtocol):
         is_valid = super().has_valid_payload(block, parent)
         if not is_valid:
             Path("died").touch()
-            os.kill(os.getpid(), signal.SIGKILL)
+            os.kill(os.getpid(), signal.SIGUSR1)
         return is_valid
 
 
