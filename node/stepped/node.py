@@ -16,6 +16,7 @@ from quorbit.node.contract import ProtocolError, format_protocol_error
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, Refused, RetainedRequest, open_node_config
 from quorbit.node.process.lifecycle import NodeAssignment, shorten_collection_pauses
+from quorbit.node.process.machine_errors import is_of_machine
 from quorbit.node.stepped.orders import (
     BATCH_BYTES,
     Failed,
@@ -78,7 +79,7 @@ class SteppedNode:
             with watched(replicas.current, config.patience_s, give_up):
                 self._serve(replicas, interval_s=min(_REPORT_INTERVAL_S, config.patience_s))
         except ProtocolError as error:
-            self._replies.append(Failed(format_protocol_error(error, os.environ)))
+            self._replies.append(Failed(format_protocol_error(error, os.environ), is_of_machine(error)))
             self._report()
             raise
 

@@ -126,6 +126,7 @@ class Failed(_Tagged, frozen=True):
     """The text of a `ProtocolError`."""
 
     error: str
+    is_of_machine: bool
 
 
 Reply = Question | Handled | Failed

@@ -19,6 +19,7 @@ from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node import wire
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.host import Host
+from quorbit.node.process.machine_errors import MachineError
 from quorbit.node.stepped.orders import (
     EFFECT_TYPES,
     QUESTIONS,
@@ -126,7 +127,8 @@ class RemoteReplicas:
             self._machine.clock.stop()
             return None
         if isinstance(reply, Failed):
-            raise ProtocolError(reply.error)
+            kind = MachineError if reply.is_of_machine else ProtocolError
+            raise kind(reply.error)
         return reply
 
     def _answer(self, step: Step | None, question: Question) -> bytes:
