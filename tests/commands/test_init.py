@@ -11,6 +11,7 @@ from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.commands.init import FILES, FORKING_FILES, VARIANT_FILES
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.scenario.assumptions import list_assumptions
 
 STARTER = Path(__file__).parents[2] / "quorbit/starter"
 
@@ -109,6 +110,13 @@ def test_the_protocol_that_forks_is_no_application_and_in_python(tmp_path, capsy
     assert main(["init", str(tmp_path), "--forks", other]) == 2
     assert "leave out" in capsys.readouterr().err
     assert not any(tmp_path.iterdir())
+
+
+def test_the_protocol_that_forks_is_not_tried_without_an_interval(forking):
+    assumptions = list_assumptions(load_scenario(forking / "scenario.toml"))
+    names = [other.name for each in assumptions for other in each.alternatives]
+    assert "half the block interval" in names
+    assert "no pacing" not in names
 
 
 @pytest.mark.validate

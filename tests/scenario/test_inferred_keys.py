@@ -100,12 +100,13 @@ def test_an_inferred_key_gives_the_same_run_and_the_same_words():
         (FOUR, "committee[0].on: missing"),
         (STATIONS | {"constellation": "iridium"}, "committee[0].on: missing"),
         (CITIES | {"constellation": "iridium", "network": {"hybrid": True}}, "committee[0].on: missing"),
-        (ORBIT | {"network": {"delay_ms": 10}}, 'belongs to model = "fixed"'),
+        (ORBIT | {"network": {"delay_ms": 10}}, 'to use it, set it and committee.on = "laboratory"'),
         (CITIES | {"network": {"delay_ms": 10}}, 'belongs to model = "fixed"'),
-        (FOUR | {"network": {"delay_ms": 10, "delay_std_ms": 1}}, 'belongs to model = "normal"'),
-        (FOUR | {"network": {"delay_low_ms": 1, "delay_high_ms": 9}}, 'model = "uniform" or "pairs"'),
-        (FOUR | {"network": {"file": "ms.csv"}}, 'model = "matrix" or "contacts"'),
-        (with_fault(ORBIT, kind="outage", share=0.1), "fault[0].target: missing"),
+        (FOUR | {"network": {"delay_ms": 10, "delay_std_ms": 1}}, "network.delay_mean_ms: missing"),
+        (FOUR | {"network": {"delay_low_ms": 1, "delay_high_ms": 9}}, 'model = "pairs": each pair'),
+        (FOUR | {"network": {"file": "ms.csv"}}, 'model = "contacts": links exist'),
+        (with_fault(ORBIT, kind="outage", share=0.1), "fault[0].among: missing"),
+        (CITIES | {"committee": [*CITIES["committee"], {"count": 4}]}, "committee[1].on: missing"),
         (with_fault(FIXED, kind="crash"), "fault[0].target: missing"),
         (with_fault(FIXED, kind="crash", target=True), "fault[0].target = true"),
         (with_fault(FIXED, kind="crash", target=4), "there are replica/0 to replica/3"),
@@ -118,6 +119,13 @@ def test_an_inferred_key_gives_the_same_run_and_the_same_words():
 )
 def test_what_has_several_readings_or_none_is_refused(tables, message):
     assert message in told(tables)
+
+
+def test_a_choice_of_the_model_is_the_only_mistake():
+    tables = with_fault(FOUR | {"network": {"delay_low_ms": 1, "delay_high_ms": 9}}, kind="crash", target="lab/1")
+    with pytest.raises(ScenarioError) as raised:
+        make_scenario(tables)
+    assert len(raised.value.problems) == 1
 
 
 def test_a_name_in_a_matrix_does_not_take_a_word_that_has_a_meaning():

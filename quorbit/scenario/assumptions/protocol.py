@@ -37,6 +37,8 @@ def pacing(scenario: Scenario) -> Assumption | None:
         return None
     shape, key = protocol and protocol.facts.shape, f"{_PARAMETERS}.{next(iter(paced or values))}"
     told = _describe(paced)
+    has_no_votes = protocol is not None and protocol.facts.reverts
+    needs_interval = has_no_votes or isinstance(shape, TwoPaths | Checkpoints)
     if not paced:
         timed = isinstance(shape, Lockstep | TwoPaths | Checkpoints)
         text = f"No block interval is set, so {'Δ sets the pace' if timed else 'blocks come as soon as they can'}."
@@ -46,7 +48,7 @@ def pacing(scenario: Scenario) -> Assumption | None:
         if not timed and 0 < (most_ms := _first_timeout_ms(scenario, protocol) / 2) < _PACE_MS:
             source = "A longer one would need longer timers."
             other = Alternative("a pace of half the timeout", [f"{key}={most_ms * per_ms:.6g}"], source)
-    elif isinstance(shape, Lottery | TwoPaths | Checkpoints):  # none can do without an interval
+    elif needs_interval:
         text = f"Blocks are made at {'random, with a mean of' if isinstance(shape, Lottery) else 'a pace of'} {told}."
         other = Alternative(
             "half the block interval", _scale(scenario, paced, 0.5), "A chain chooses its own interval."

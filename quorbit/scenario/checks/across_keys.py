@@ -48,6 +48,11 @@ from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
 lazy from quorbit.network.space.elements import read_elements
 
+_IN_PLACE_OF_GEOMETRY = (
+    'that model replaces the satellites and cities: to use it, set it and committee.on = "laboratory";'
+    ' to add a delay to theirs, use a [[fault]] with kind = "slow"'
+)
+
 
 def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
     """Run all checks across keys on a partly validated scenario, and yield their mistakes."""
@@ -243,7 +248,8 @@ def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
             yield Mistake(("network", key), text)
         elif value not in (None, ABSENT) and key not in needed:
             text = f'belongs to model = {" or ".join(names)}, not to model = "{network.model}"'
-            yield Mistake(("network", key), text, value)
+            remedy = "" if network.laboratory else _IN_PLACE_OF_GEOMETRY
+            yield Mistake(("network", key), text, value, remedy)
 
 
 def check_uniform(places: Places) -> Iterator[Mistake]:

@@ -1,10 +1,9 @@
 """Fills in `network.model`, `on`, and a fault's `kind` and `target`, where the other keys leave one reading.
 
-An inferred key counts as if it were written beside the key that implies it. A key with several readings stays missing,
-and validation asks for it.
+An inferred key counts as if it were written beside the key that implies it. A key with several readings is asked for.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorbit.network.delivery.delay_models import MODELS
@@ -13,6 +12,7 @@ from quorbit.scenario.fault_kinds import FAULTS, Misbehaviour
 from quorbit.scenario.merge.layers import Layers, list_groups, table_at, tables_at
 from quorbit.scenario.merge.named_endpoints import move_endpoints_to_fibre
 from quorbit.scenario.merge.origin import MODEL
+from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, LABORATORY, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS
 
@@ -42,35 +42,46 @@ class _Surroundings(NamedTuple):
         return self.has_shells or self.has_stations or self.has_cities
 
 
-def infer_keys(layers: Layers, file_tables: Mapping[str, Any]) -> None:
-    """Complete the merged tables. `file_tables` are those of the file alone."""
+def infer_keys(layers: Layers, file_tables: Mapping[str, Any]) -> list[Mistake]:
+    """Complete the merged tables, and return the keys between whose values the user has to choose.
+
+    Those get one of their values, so that no other mistake follows. `file_tables` are the tables of the file alone.
+    """
     of_file, merged = _Surroundings.of(file_tables), _Surroundings.of(layers.tables)
     # The file's hosts stay where they are when an override adds shells or stations.
     surroundings = of_file if any(of_file) else merged
-    _infer_model(layers, surroundings)
+    mistakes = list(_infer_model(layers, surroundings))
     _infer_locations(layers, surroundings)
     if not merged.has_shells:
         _leave_satellites_out(layers.tables, has_places=merged.has_geometry)
     for index in range(len(tables_at(layers.tables, "fault"))):
-        _infer_fault_keys(layers, index, has_shells=merged.has_shells)
+        mistakes += _infer_fault_keys(layers, index, has_shells=merged.has_shells)
+    return mistakes
 
 
 def _names_cities(group: Mapping[str, Any]) -> bool:
     return "cities" in group or _location_of_list(group.get("select")) in (GROUND, TERRESTRIAL)
 
 
-def _infer_model(layers: Layers, surroundings: _Surroundings) -> None:
+def _infer_model(layers: Layers, surroundings: _Surroundings) -> Iterator[Mistake]:
     network = table_at(layers.tables, "network")
     locations = [group["on"] for _, group in list_groups(layers.tables) if "on" in group]
     is_placed = surroundings.has_geometry or any(on not in (GROUND, LABORATORY) for on in locations)
     # Beside satellites or cities, a delay may be meant as an addition to theirs.
     if "model" in network or (is_placed and LABORATORY not in locations):
         return
-    models = [model for model in MODELS.values() if not network.keys().isdisjoint(model.needed)]
-    if len(models) > 1:
-        models = [model for model in models if not network.keys().isdisjoint(model.optional_keys)]
-    if len(models) == 1:
-        layers.infer(MODEL, models[0].name)
+    given = _LABORATORY_KEYS & network.keys()
+    if not given:
+        return
+    fitting = [model for model in MODELS.values() if given <= set(model.needed)]
+    fitting = [model for model in fitting if not network.keys().isdisjoint(model.optional_keys)] or fitting
+    if not fitting:
+        # The keys are of several models, as for a delay with jitter. Validation tells how they differ from the richest.
+        fitting = [max((each for each in MODELS.values() if given & set(each.needed)), key=lambda each: len(each.keys))]
+    layers.infer(MODEL, fitting[0].name)
+    if fitting[1:]:
+        choices = [f'model = "{model.name}": {model.does}' for model in fitting]
+        yield Mistake(MODEL, f"missing; {min(given)} fits several:", listing=choices)
 
 
 def _has_laboratory_model(tables: Mapping[str, Any]) -> bool:
@@ -90,7 +101,7 @@ def _find_location(group: Mapping[str, Any], tables: Mapping[str, Any], surround
     if (listed := _location_of_list(group.get("select"))) is not None:
         return listed
     if not surroundings.has_shells:
-        return TERRESTRIAL if surroundings.has_geometry else None
+        return TERRESTRIAL if "cities" in group or _Surroundings.of(tables).has_stations else None
     if "cities" in group:
         return None if _has_fibre_beside_satellites(tables) else GROUND
     # Stations may be hosts, but also relays or the places of clients.
@@ -121,16 +132,14 @@ def _leave_satellites_out(tables: dict[str, Any], *, has_places: bool) -> None:
         move_endpoints_to_fibre(tables)
 
 
-def _infer_fault_keys(layers: Layers, index: int, *, has_shells: bool) -> None:
+def _infer_fault_keys(layers: Layers, index: int, *, has_shells: bool) -> Iterator[Mistake]:
     fault = table_at(layers.tables, "fault", index)
     if "kind" not in fault and "behaviour" in fault:
         layers.infer(("fault", index, "kind"), Misbehaviour.name)
     if "target" in fault or fault.keys().isdisjoint({"count", "share"}):
         return
+    layers.infer(("fault", index, "target"), "all")
     kind = FAULTS.get(str(fault.get("kind")))
     # An outage of a tenth may be one of satellites or links, where "all" would draw replicas.
-    may_mean_satellites = (
-        has_shells and "among" not in fault and kind is not None and kind.harms in ("places", "relays")
-    )
-    if not may_mean_satellites:
-        layers.infer(("fault", index, "target"), "all")
+    if has_shells and "among" not in fault and kind is not None and kind.harms in ("places", "relays"):
+        yield Mistake(("fault", index, "among"), 'missing; say what is drawn: "satellites", "links" or "replicas"')

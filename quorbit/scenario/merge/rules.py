@@ -72,7 +72,7 @@ class Loading:
 
 
 def _infer_keys(loading: Loading) -> None:
-    infer_keys(loading.layers, loading.given.tables)
+    loading.mistakes += infer_keys(loading.layers, loading.given.tables)
 
 
 def _name_shells(loading: Loading) -> None:

@@ -24,7 +24,7 @@ GEOMETRY: Final = Needs(
 SHELLS: Final = Needs(lambda _, used: used.has_shells, "without satellites; add a constellation")
 SATELLITES: Final = Needs(
     lambda _, used: used.satellites,
-    'while no message crosses a satellite; put replicas into a constellation, with committee.on = "orbit"',
+    'while no message crosses a satellite; that takes a constellation, and committee.on = "orbit" or "ground"',
 )
 ISLS: Final = Needs(
     lambda _, used: used.isls,
