@@ -1,4 +1,4 @@
-"""Starts node processes through fork servers (`node/process/fork_server.py`), which this process keeps for its later runs.
+"""Starts nodes through fork servers (`node/process/fork_server.py`), which this process keeps for its later runs.
 
 A node inherits its server's hash seed, environment and limits. Python and libraries read many of these only once, so a
 server is reused only while all of them are what a new process would get.

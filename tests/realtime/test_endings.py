@@ -121,7 +121,6 @@ def test_a_node_that_fails_ends_the_run_with_one_error_that_names_it(
 ) -> None:
     (tmp_path / "failing.py").write_text(FAILING)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     tables = starlink("failing:Failing", 4, 20)
     sentence = (
         r"protocol failing:Failing, replica \d, on_start at 0 s: raised ZeroDivisionError: a bug of the protocol's"
