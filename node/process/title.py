@@ -1,4 +1,7 @@
-"""Changes the command line that `ps` shows for this process, on Linux and macOS."""
+"""Changes the command line that `ps` shows for this process, on Linux and macOS.
+
+The package setproctitle does not fit: on macOS it loads Apple's frameworks, which then crash in a forked process.
+"""
 
 import ctypes
 import os
