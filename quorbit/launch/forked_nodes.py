@@ -141,7 +141,12 @@ class _ServerHandle:
         with its_end:
             # In a group of its own, because it must outlast both Ctrl-C and the cleanup of a run.
             self.process = subprocess.Popen(
-                command, stdin=its_end, stdout=self._output, stderr=self._output, env=environment, process_group=0
+                command,
+                stdin=its_end.fileno(),
+                stdout=self._output,
+                stderr=self._output,
+                env=environment,
+                process_group=0,
             )
 
     def last_line(self) -> str:

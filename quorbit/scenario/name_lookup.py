@@ -165,7 +165,7 @@ class Places:
         if (endpoint := self.endpoint_in_file(name)) is not None:
             return f', did you mean "{endpoint}"?'
         if self.names_in_file:
-            return did_you_mean(name, self.names_in_file) or f"; the file has {in_short(self.names_in_file, 12)}"
+            return did_you_mean(name, tuple(self.names_in_file)) or f"; the file has {in_short(self.names_in_file, 12)}"
         station = PlaceNames(self.station_names).find(name)
         station = name if station is None and find_place(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
