@@ -19,6 +19,8 @@ FIBRE = {"committee": [{"on": "terrestrial", "cities": ["Tokyo", "London"]}]}
 LAB = {"network": {"delay_ms": 10}, "committee": [{"count": 4}]}
 CRASH = LAB | {"fault": [{"kind": "crash", "target": "all"}]}
 NO_GROUPS = {"committee": [{}]}
+NOWHERE = {"committee": [{"count": 4}]}
+SILENT = LAB | {"fault": [{"behaviour": "silent"}]}
 
 
 def written(tables, *lines):
@@ -48,14 +50,18 @@ CORRECTED = [
     (LAB, "duration_hours=0.5", "duration_s = 1800 at the top of the file"),
     (LAB, "network.loss_percent=2", "loss = 0.02 in [network]"),
     (ORBIT, "network.isl_rate_mbps=50", "isl_rate_gbps = 0.05 in [network]"),
+    (LAB, "workload.transactions_per_min=120", "transactions_per_s = 2 in [workload]"),
+    (LAB, "network.bandwidth_Mbps=10", "uplink_mbps = 10 in [[committee]]"),
     (CRASH, "fault.window_ms=[500,1500]", "window_s = [0.5,1.5] in [[fault]]"),
     # Another table
     (LAB, "committee.duration_s=5", "duration_s = 5 at the top of the file"),
     (LAB, "consensus.parameters.delta_ms=50", "delta_ms = 50 in [consensus]"),
+    (LAB, "simulation.seed=2", "seed = 2 at the top of the file"),
     (LAB, "cpu.sign_ms=1", "sign_us = 1000 in [compute]"),
     (LAB, "network.bandwidth_gbps=1", "uplink_mbps = 1000 in [[committee]]"),
     # Other words
     (LAB, "RandomSeed=3", "seed = 3 at the top of the file"),
+    (NOWHERE, "network.message_delay_ms=9", "delay_ms = 9 in [network]"),
     (LAB, "committee.voting_power=2", "weight = 2 in [[committee]]"),
     (MINING, "consensus.block_time_min=10", "parameters.block_interval_s = 600 in [consensus]"),
     (MINING, "workload.block_size_kib=1", "block_bytes = 1024 in [workload]"),
@@ -112,8 +118,7 @@ def test_a_study_file_gets_the_correction(tmp_path, capsys):
         pytest.param(LAB | {"seed": "one"}, "consensus.delta_s=3", "delta_ms = 3000", id="another mistake"),
         pytest.param(LAB, "compute.execute_ms=1", "execute_us = 1000", id="no effect"),
         pytest.param(LAB, "network.peers=16", "gossip.peers", id="no effect, and the default"),
-        pytest.param(MINING | {"committee": [{"count": 4}]}, "network.delay_s=1", "delay_ms = 1000", id="no orbit"),
-        pytest.param(GROUND, "network.isl_peak_rate_mbps=500", "isl_rate_gbps = 0.5", id="an unknown word"),
+        pytest.param(GROUND, "network.isl_peak_rate_mbps=500", "isl_rate_gbps", id="an unknown word"),
         pytest.param(NO_GROUPS, "network.rtt_ms=10", "delay_ms", id="a word of another meaning"),
         pytest.param(FIBRE, "committee.leader=Tokyo", 'cities = "Tokyo"', id="only the value is known"),
         pytest.param(LAB, "view_timeout=3", "timeout_ms", id="no unit"),
@@ -124,6 +129,21 @@ def test_a_study_file_gets_the_correction(tmp_path, capsys):
         pytest.param(LAB | {"committee": [{"count": 2}] * 2}, "stake=2", "weight", id="several groups"),
         pytest.param(LAB, "committee.verify_us=9", "verify_us", id="one group's value for all"),
         pytest.param(CRASH, "fault.duration_s=5", "window_s", id="a fault's duration"),
+        pytest.param(CRASH, "fault.time_s=5", "window_s", id="a vague word"),
+        pytest.param(CRASH, "fault.times_s=[5,9]", "window_s", id="a vague word, and a list"),
+        pytest.param(CRASH, "fault.restart_after_s=5", "window_s", id="a fault's end"),
+        pytest.param(SILENT, "fault.replica=2", "target", id="one replica"),
+        pytest.param(SILENT, "fault.nodes=[1,2]", "target", id="listed replicas"),
+        pytest.param(SILENT, "fault.nodes=2", "count", id="counted replicas"),
+        pytest.param(LAB, "name=x", "title", id="a name of many keys"),
+        pytest.param(LAB, "workload.block_size_Mb=8", "block_bytes", id="bits or bytes"),
+        pytest.param(LAB, "compute.block_execution_ms=50", "execute_us", id="per block, not per transaction"),
+        pytest.param(LAB, "compute.verify_block_ms=50", "verify_us", id="per block, not per signature"),
+        pytest.param(LAB, "workload.transactions_per_block=9", "transactions_per_s", id="per block, not per second"),
+        pytest.param(NOWHERE, "network.round_trip_ms=9", "delay_ms", id="no gossip"),
+        pytest.param(NOWHERE, "network.latency_matrix_ms=[[0,1],[1,0]]", "file", id="a matrix"),
+        pytest.param(ORBIT, "network.gossip.fanout=8", "gossip.push", id="no shreds"),
+        pytest.param(ORBIT, 'workload.clients=["Nairobi"]', "at", id="the name of an array"),
     ],
 )
 def test_in_doubt_the_three_nearest_keys_are_named(tables, guess, first):
@@ -152,10 +172,38 @@ def test_the_bandwidth_of_a_shell_is_that_of_its_links():
     assert "are:\n    shell.0.isl_rate_gbps=0.1: " in told(ORBIT, ["shell.0.bandwidth_mbps=100"])
 
 
-def test_no_key_is_named_that_every_shell_overrules():
-    text = told(ORBIT, ["shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5"])
-    assert "shell.0.isl_rate_gbps=0.005" in text
-    assert "network.isl_rate_gbps" not in text
+@pytest.mark.parametrize("guess", ["bandwidth_MBps=10", "bandwidth_mb_s=10", "rate_bytes_per_s=10", "data_rate=5Mbps"])
+def test_a_data_rate_in_another_spelling_gets_its_key_without_a_value(guess):
+    assert nearest(LAB, f"network.{guess}") == ["uplink_mbps"]
+
+
+@pytest.mark.parametrize("tables", [ORBIT, FIBRE], ids=["orbit", "fibre"])
+def test_no_fixed_delay_is_offered_beside_places(tables):
+    assert "    delay_ms in [network]" not in told(written(tables, "network.latency_ms=20"))
+
+
+def test_the_keys_of_an_unknown_array_are_sought_in_the_one_that_it_describes():
+    text = told(LAB | {"attack": [{"type": "eclipse", "window_s": [1, 2]}]})
+    assert re.findall(r"are:\n    (.+?):", text) == ["kind in [[fault]]", "window_s in [[fault]]"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ({"behavior": "equivocate", "target": 1}, 'fault[0].behavior: unknown key, did you mean "behaviour"?'),
+        ({"kind": "crash", "targets": [1, 2]}, 'fault[0].targets: unknown key, did you mean "target"?'),
+    ],
+)
+def test_a_typo_hides_its_consequences(fault, expected):
+    assert told(LAB | {"fault": [fault]}).endswith(expected)
+    assert "missing" not in told(LAB | {"fault": [fault]})
+    assert "quotes" not in told(LAB | {"fault": [fault], "seed": -1})
+
+
+def test_a_missing_location_asks_for_a_network_or_for_a_choice():
+    assert "add committee.cities for fibre, a constellation, or network.delay_ms for a laboratory" in told(NOWHERE)
+    with_both = NOWHERE | {"constellation": "iridium", "ground_stations": "cities"}
+    assert 'on: missing; "orbit", "ground", "terrestrial" or the name of a shell' in told(with_both)
 
 
 def test_only_a_close_spelling_is_a_typo():

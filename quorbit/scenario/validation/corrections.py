@@ -1,12 +1,13 @@
 """Adds to the mistake of an unknown key what to write instead, if that was tried, and otherwise the nearest keys."""
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from copy import deepcopy, replace
 from textwrap import shorten
 from typing import Final, NamedTuple
 
-from quorbit.consensus.key_roles import Needs
+from quorbit.consensus.key_roles import Needs, needs_among
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import UnreadableError
@@ -18,6 +19,7 @@ from quorbit.scenario.merge.layers import Input, table_at, tables_at, value_at, 
 from quorbit.scenario.merge.rules import Loading
 from quorbit.scenario.mistakes import Mistake, ScenarioError, key_text
 from quorbit.scenario.models import Consensus, Scenario
+from quorbit.scenario.network_keys import LABORATORY_MODELS, Network
 from quorbit.scenario.overrides import Setting, apply_override, format_toml_value, format_value
 from quorbit.scenario.unused import needs
 from quorbit.scenario.unused.keys import idle_keys
@@ -39,11 +41,6 @@ _MOST_HOSTS: Final = 2000
 """A scenario with more hosts or stations may take too long to be loaded again."""
 _MEANING_WIDTH: Final = 80
 _LINKS: Final = (needs.SATELLITES, needs.ISLS, needs.GROUND_LINKS, needs.FIBRE, needs.FIBRE_OR_HOST_RATE)
-_RELATED: Final[dict[KeyPath, tuple[str, ...]]] = {
-    ("fault",): ("fault",),
-    ("client",): ("client", "workload", "ground_station"),
-}
-"""The only tables in which these are searched. A fault's duration is not the run's, nor a client's rate a host's."""
 
 
 class _Finding(NamedTuple):
@@ -60,7 +57,7 @@ def add_corrections(mistakes: Sequence[Mistake], draft: Scenario, loading: Loadi
     guessed = [*_find_guesses(mistake, loading) for mistake in mistakes]
     findings = [_search(mistake, guess, draft, loading) for mistake, guess in guessed[:_MOST_GUESSES]]
     corrections = [each for each in findings if not each.mistake.misspelt]
-    if corrections and len(findings) == len(guessed) and _loads_and_acts(findings, loading):
+    if findings and len(findings) == len(guessed) and _loads_and_acts(findings, loading):
         # The other mistakes, such as a missing key, were only consequences.
         kept = [each for each in mistakes if each.is_as_written or each.misspelt]
         advised = [_show_correction(each, loading) for each in corrections]
@@ -85,7 +82,8 @@ def _find_guesses(mistake: Mistake, loading: Loading) -> Iterator[tuple[Mistake,
         for inner, each in inside or [(path, value)]:
             tables = " ".join(map(str, inner[len(path) - 1 : -1]))
             words = words_of(tables) | words_of_name(str(inner[-1]))
-            yield mistake, Guess(inner, each, names[:-1], words, unit_of(str(inner[-1])))
+            quantity = re.fullmatch(r"[\d.]+ ?([A-Za-z]+)", each) if isinstance(each, str) else None  # such as "5Mbps"
+            yield mistake, Guess(inner, each, names[:-1], words, unit_of(quantity[1] if quantity else str(inner[-1])))
         return
     is_of_a_neighbour = len(owners) == 1 and owners[0].path[0] == path[0]  # a word such as "none" has many owners
     is_off_menu = all(key.menu and key not in owners for key in scenario_keys() if key.path == names)
@@ -101,9 +99,11 @@ def _is_key(path: KeyPath, value: object) -> bool:
 
 
 def _search(mistake: Mistake, guess: Guess, draft: Scenario, loading: Loading) -> _Finding:
-    keys = _list_candidates(guess, draft, loading)
+    used = UsedParts(draft)
+    keys = _list_candidates(guess, used, loading)
     lacking = {key.path for key in keys if not _has_table(key, draft)}
-    ranked = rank_keys(guess, keys, dormant=lacking | _keys_of_other_models(loading))
+    dormant = lacking | {key.path for key in keys if _is_switched_off(key, used, loading)}
+    ranked = rank_keys(guess, keys, dormant)
     evident = find_evident(guess, ranked, lacking)
     if mistake.misspelt and (evident is None or evident.path[-1] == mistake.misspelt):
         return _Finding(mistake, guess, (), (*guess.path[:-1], mistake.misspelt), guess.value)
@@ -113,20 +113,20 @@ def _search(mistake: Mistake, guess: Guess, draft: Scenario, loading: Loading) -
     return _Finding(replace(mistake, misspelt=None), guess, ranked[:3], new_path, value)
 
 
-def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[Declared]:
+def _list_candidates(guess: Guess, used: UsedParts, loading: Loading) -> list[Declared]:
     """List the keys that the guess may stand for, without those of links that the scenario lacks."""
     protocol = loading.protocol or load_protocol(Consensus.model_construct().protocol)
     keys = [*scenario_keys(), *parameter_keys(protocol.Parameters)]
-    if related := _RELATED.get(guess.table[:1]):
-        keys = [key for key in keys if key.path[0] in related]
     if guess.table == ("fault",):
         possible = possible_fault_keys(table_at(loading.tables, *guess.path[:2]))
-        return [key for key in keys if key.path[-1] in possible or key.knows(guess.value)]
-    used = UsedParts(draft)
+        return [key for key in keys if key.path[0] == "fault" and (key.path[-1] in possible or key.knows(guess.value))]
     failed = [need for need in _LINKS if not _holds(need, used)]
     lacking = {key.label for key in keys if any(need in failed for need in key.needs)}
-    excluded = {key.path for key in keys if key.label in lacking or _is_overruled(key, used)}
-    return [key for key in keys if key.path not in excluded or key.path[-1] == guess.path[-1]]
+    refused = _refused_delays(loading)
+    keys = [key for key in keys if key.label not in lacking and key.path not in refused]
+    # A guess such as `clients` stands for a whole array of tables.
+    named = [name for name in Scenario.model_fields if words_of(name) == guess.words and is_array(name)]
+    return [key for key in keys if key.path[0] in named] or keys
 
 
 def _has_table(key: Declared, draft: Scenario) -> bool:
@@ -137,16 +137,19 @@ def _has_table(key: Declared, draft: Scenario) -> bool:
     return table is not None
 
 
-def _keys_of_other_models(loading: Loading) -> set[KeyPath]:
-    """Return the keys of the network models that are not chosen. A fixed delay is always an option."""
-    chosen = ("fixed", loading.layers.get(("network", "model")))
-    keys = [(key.name, name in chosen) for name, model in MODELS.items() for key in model.keys]
-    return {("network", name) for name, _ in keys if (name, True) not in keys}
+def _refused_delays(loading: Loading) -> set[KeyPath]:
+    """Return the keys of a laboratory's delays, if the scenario has places instead."""
+    has_places = loading.tables.get("shell") or loading.tables.get("ground_station")
+    if not has_places or loading.layers.get(("network", "model")) in LABORATORY_MODELS:
+        return set()
+    return {("network", key.name) for model in MODELS.values() for key in model.keys}
 
 
-def _is_overruled(key: Declared, used: UsedParts) -> bool:
-    """Return True for a key of `[network]` that all shells or stations overrule with their own."""
-    return key.path[0] == "network" and not all(_holds(need, used) for need in key.needs if need.outranked)
+def _is_switched_off(key: Declared, used: UsedParts, loading: Loading) -> bool:
+    """Return True if a key or its table in `[network]` would have no effect, and the scenario does not write it."""
+    if key.path[0] != "network" or key.path[1] in table_at(loading.tables, "network"):
+        return False
+    return not all(_holds(need, used) for need in needs_among(Network.model_fields[str(key.path[1])].metadata))
 
 
 def _holds(need: Needs, used: UsedParts) -> bool:
@@ -188,7 +191,8 @@ def _loads_and_acts(findings: Sequence[_Finding], loading: Loading) -> bool:
         idle = idle_keys(loading.load(given))
     except ScenarioError:
         return False
-    return not any(path[: len(new)] == new for path in idle for new in new_values)
+    guessed = [each.new_path or () for each in findings if not each.mistake.misspelt]
+    return not any(path[: len(new)] == new for path in idle for new in guessed)
 
 
 def _correct_input(findings: Sequence[_Finding], loading: Loading) -> Input | None:
@@ -248,9 +252,10 @@ def _show_nearest(findings: Sequence[_Finding], loading: Loading) -> Iterator[Mi
 
 
 def _describe(key: Declared, guess: Guess, loading: Loading) -> str:
-    """Name a key and its meaning, with the guess's value if the key knows that value or needs it in another unit."""
+    """Name a key and its meaning, with the guess's value if the key knows it, or means the same in another unit."""
     value = convert(guess.value, guess.unit, key.unit)
-    has_value = key.knows(value) or (key.unit != guess.unit and (key.covers(guess) or key.is_named_by(guess)))
+    means_the_same = key.covers(guess) and (key.is_named_by(guess) or key.unit.quantity == "bit rate")
+    has_value = key.knows(value) or (key.unit != guess.unit and means_the_same)
     line = _format(key, value if has_value else None, guess, loading)
     return f"{line}: {shorten(key.meaning, _MEANING_WIDTH, placeholder=' …')}"
 

@@ -2,7 +2,6 @@
 
 import math
 import re
-from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple, get_args
@@ -26,8 +25,6 @@ from quorbit.scenario.quantities import Choice
 from quorbit.scenario.validation.key_names import Unit, unit_of, words_of, words_of_name
 from quorbit.scenario.validation.table_types import inner_tables
 
-_HOST_RATE: Final = ("committee", "uplink_mbps")
-_CITIES: Final = ("committee", "cities")
 _MENUS: Final[dict[KeyPath, Collection[str]]] = {
     ("consensus", "protocol"): BUILT_IN,
     ("committee", "on"): (ORBIT, *PLACES),
@@ -36,8 +33,13 @@ _MENUS: Final[dict[KeyPath, Collection[str]]] = {
     ("fault", "behaviour"): BEHAVIOURS,
 }
 """The known values of the keys whose types allow any text."""
-_CHOOSING: Final = words_of("kind type name mode model preset")
-"""Words that only say that a value is a choice, and not of what."""
+_VAGUE: Final = words_of("kind type name mode model preset time")
+"""Words that only say what sort of value it is, and not of what."""
+_PER_WORD: Final = 3
+_KNOWN_VALUE: Final = 20
+_PER_SIGN: Final = 1.4
+_MISFIT: Final = 0.2
+_DORMANT: Final = 0.5
 
 
 class Guess(NamedTuple):
@@ -76,28 +78,24 @@ class Declared(NamedTuple):
         choices = [*mark.menu for mark in self.marks if isinstance(mark, Choice)]
         return [*_MENUS.get(self.path, choices), *(mark for mark in self.marks if isinstance(mark, str))]
 
-    @property
-    def takes_number(self) -> bool:
-        return int in self.marks or float in self.marks
-
     def is_beside(self, guess: Guess) -> bool:
         """Return True if both are under the same table of the top level, or under none."""
         return self.path[:-1][:1] == guess.table[:1]
 
     def is_named_by(self, guess: Guess) -> bool:
         """Return True if the guess has each word of one of the key's names."""
-        return any(name and name <= guess.words for name in self.names)
+        return any(name - _VAGUE and name <= guess.words for name in self.names)
 
     def knows(self, value: object) -> bool:
         """Return True if `value` is one of the key's known values."""
-        if self.path != _CITIES:
+        if self.path != ("committee", "cities"):
             return isinstance(value, str) and value in self.menu
         names = list(value) if isinstance(value, list | dict) else [value]
         return any(isinstance(name, str) and find_place(name) for name in names)
 
     def covers(self, guess: Guess) -> bool:
         """Return True if the declaration has each word of the guess."""
-        return guess.words <= (self.defining | self.mentioned | _CHOOSING if self.knows(guess.value) else self.defining)
+        return guess.words <= (self.defining | self.mentioned | _VAGUE if self.knows(guess.value) else self.defining)
 
 
 @cache
@@ -145,43 +143,43 @@ def _declare(path: KeyPath, marks: tuple[object, ...], text: str, tables: str, n
 def rank_keys(guess: Guess, keys: Sequence[Declared], dormant: Collection[KeyPath]) -> list[Declared]:
     """Sort `keys` by their nearness to a guess. Of those with the same label, only the nearest is kept.
 
-    The `dormant` ones belong to something that the scenario does not have, and count half.
+    The `dormant` ones belong to something that the scenario does not have.
     """
-    if guess.unit.quantity and isinstance(guess.value, int | float):
+    is_matrix = isinstance(guess.value, list) and any(isinstance(row, list) for row in guess.value)
+    if guess.unit.quantity and not is_matrix:  # a matrix belongs in a file
         keys = [key for key in keys if key.unit.quantity == guess.unit.quantity] or keys
-    uses = Counter(word for key in keys for word in guess.words & (key.defining | key.mentioned))
-    rarity = {word: math.log(1 + len(keys) / count) for word, count in uses.items()}
-    scores = {key.path: _score(guess, key, rarity) * (0.5 if key.path in dormant else 1) for key in keys}
-    ranked = sorted(keys, key=lambda key: (_is_host_rate(guess, key), scores[key.path]), reverse=True)
     nearest: dict[str, Declared] = {}
-    for key in ranked:
+    for key in sorted(keys, key=lambda key: _score(guess, key, is_dormant=key.path in dormant), reverse=True):
         nearest.setdefault(key.label, key)
     return list(nearest.values())
 
 
-def _score(guess: Guess, key: Declared, rarity: dict[str, float]) -> float:
-    """Add up the shared words, of which rare and prominent ones count most, and weigh the sum by all other signs."""
+def _score(guess: Guess, key: Declared, *, is_dormant: bool) -> float:
+    """Add up the shared words, of which prominent ones count most, and weigh the sum by all other signs."""
+    if _is_host_rate(guess, key) or _is_fault_target(guess, key):
+        return math.inf
+    words = guess.words - _VAGUE
     places = (frozenset().union(*key.names), key.defining, key.defining | key.mentioned)
-    score = 1 + sum(rarity[word] for words in places for word in guess.words & words) + 12 * key.knows(guess.value)
+    evidence = 1 + _PER_WORD * sum(len(words & place) for place in places) + _KNOWN_VALUE * key.knows(guess.value)
+    overlap = max(len(words & name) / max(1, len(words | name)) for name in key.names)
+    is_usual = any(isinstance(mark, Usual) for mark in key.marks)
     is_number = isinstance(guess.value, int | float) and not isinstance(guess.value, bool)
-    signs = (
-        (key.covers(guess), 3 if key.knows(guess.value) else 1.5),
-        (any(isinstance(mark, Usual) for mark in key.marks), 1.4),
-        (key.path[:-1] == guess.table, 1.4),
-        (key.is_beside(guess), 1.4),
-        (guess.unit.quantity not in ("", key.unit.quantity), 0.4),
-        (is_number and not key.takes_number, 0.2),
-        (isinstance(guess.value, str) and bool(key.menu) and not key.knows(guess.value), 0.5),
-    )
-    overlap = max(len(guess.words & name) / max(1, len(guess.words | name)) for name in key.names)
-    return score * (1 + overlap**2) * math.prod(factor for applies, factor in signs if applies)
+    is_misfit = is_number and int not in key.marks and float not in key.marks
+    signs = is_usual + (key.path[:-1] == guess.table) + key.is_beside(guess)
+    return evidence * (1 + overlap**2) * _PER_SIGN**signs * _MISFIT**is_misfit * _DORMANT**is_dormant
+
+
+def _is_fault_target(guess: Guess, key: Declared) -> bool:
+    """Return True for a fault's target, if the guess names replicas, as `node = 2` does, and does not count them."""
+    is_count = str(guess.path[-1]).endswith("s") and not isinstance(guess.value, list)
+    return key.path == ("fault", "target") and guess.table == ("fault",) and guess.words == {"replica"} and not is_count
 
 
 def _is_host_rate(guess: Guess, key: Declared) -> bool:
     """Return True for the uplink of hosts, if the guess is a bandwidth whose name and table name no link."""
     is_bandwidth = guess.unit.quantity == "bit rate" or "bandwidth" in str(guess.path[-1]).lower()
     is_of_link = guess.table[:1] in (("shell",), ("ground_station",))
-    return key.path == _HOST_RATE and is_bandwidth and key.covers(guess) and not is_of_link
+    return key.path == ("committee", "uplink_mbps") and is_bandwidth and key.covers(guess) and not is_of_link
 
 
 def find_evident(guess: Guess, ranked: Sequence[Declared], lacking: Collection[KeyPath]) -> Declared | None:
@@ -193,8 +191,7 @@ def find_evident(guess: Guess, ranked: Sequence[Declared], lacking: Collection[K
     covering = [key for key in usable if key.covers(guess) and key.unit.quantity == guess.unit.quantity]
     owners = [key for key in covering if key.knows(guess.value)]
     named = [key for key in covering if key.is_named_by(guess)]
-    exact = [key for key in named if guess.words in key.names]
-    fitting = owners or exact or named or covering
+    fitting = owners or named or covering
     best = [key for key in fitting if key.is_beside(guess)] or fitting
     if best != ranked[:1]:
         return None

@@ -13,21 +13,21 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
-from quorbit.scenario.checks.faults import possible_fault_keys
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.labels import Usual, usual_of
+from quorbit.scenario.labels import usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
-from quorbit.scenario.models import Fault, Scenario
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import PATTERNS, GslRate, StationGslRate, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
 from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
 lazy from quorbit.scenario.validation.key_names import find_misspelt
 
 MISSING = {
-    "on": 'missing; "orbit", "ground", "terrestrial", "laboratory" or the name of a shell',
+    "on": "missing; add committee.cities for fibre, a constellation, or network.delay_ms for a laboratory",
     "file": "missing; get element sets as CSV, such as CelesTrak's, and name their file: --set shell.0.file=PATH",
     "committee": "missing; a scenario needs at least one [[committee]] table",
 }
+_MISSING_WITH_SHELLS = MISSING | {"on": 'missing; "orbit", "ground", "terrestrial" or the name of a shell'}
 
 
 @dataclass
@@ -44,9 +44,11 @@ class Reader:
     stored: bool = False
     mistakes: list[Mistake] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    _has_shells: bool = False
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
         """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are reported and left unset."""
+        self._has_shells = bool(tables.get("shell"))
         return self.table(Scenario, tables, ())
 
     def table[AnyTable: Table](self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
@@ -54,14 +56,16 @@ class Reader:
 
         Invalid keys are recorded as mistakes and left unset. `path` is the table's location in the scenario.
         """
-        self._unknown_keys(model, keys, path)
+        for key in keys:
+            if key not in model.model_fields and not self.stored:
+                self._unknown_key(str(key), model, keys, path)
         values: dict[str, object] = {}
         unreadable: list[str] = []
         for name, hint in key_types(model).items():
             if name in keys:
                 value = self._value(hint, keys[name], (*path, name))
             elif model.model_fields[name].is_required():
-                value = self._fail((*path, name), _describe_missing(model, name), ABSENT)
+                value = self._fail((*path, name), self._describe_missing(model, name), ABSENT)
             else:
                 continue
             if value is ABSENT:
@@ -90,7 +94,7 @@ class Reader:
                 return tuple(value) if isinstance(value, list) else value
             for one in error.errors():
                 text = one["msg"] if one["type"] == MISTAKE else f"cannot be used: {one['msg'].lower()}"
-                self._fail(path, text + _suggest_text(hint, value, text), value)
+                self._fail(path, text, value)
             return ABSENT
 
     def _array(self, item: object, value: object, path: KeyPath) -> object:
@@ -134,39 +138,22 @@ class Reader:
             return self._fail(path, f"must be a table, with keys such as {', '.join(names)}", value)
         return self.table(model, value, path)
 
-    def _unknown_keys(self, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
-        for key in () if self.stored else keys:
-            if key not in model.model_fields:
-                self._unknown_key(str(key), model, keys, path)
-
     def _unknown_key(self, key: str, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
-        meant = find_misspelt(key, possible_fault_keys(keys) if model is Fault else model.model_fields)
         patterns = " or ".join(f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields)
         if patterns and model in SHELL_KINDS.values():
             self._fail((*path, key), f"unknown key; it belongs to pattern = {patterns}", ABSENT)
             return
+        meant = find_misspelt(key, model.model_fields)
         self.mistakes.append(Mistake((*path, key), "unknown key", is_unknown=True, misspelt=meant))
-        # At the top level, loading would have expanded a value such as a list of cities.
-        if path and meant:
-            self._value(key_types(model)[meant], keys[key], (*path, key))
 
     def _fail(self, path: KeyPath, text: str, value: object) -> object:
         self.mistakes.append(Mistake(path, text, value))
         return ABSENT
 
-
-def _describe_missing(model: type[Table], name: str) -> str:
-    usual = usual_of(model, name)
-    return MISSING.get(
-        name, f"missing; for example, {name} = {usual.example}" if usual else "missing; it has no default"
-    )
-
-
-def _suggest_text(hint: object, value: object, message: str) -> str:
-    """Return an example if a usual key takes text and `value` is not text, unless the `message` already has it."""
-    examples = [mark.example for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Usual)]
-    takes_text = examples and examples[0].startswith('"') and examples[0] not in message
-    return f"; for example, {examples[0]}" if takes_text and not isinstance(value, str) else ""
+    def _describe_missing(self, model: type[Table], name: str) -> str:
+        usual = usual_of(model, name)
+        text = f"missing; for example, {name} = {usual.example}" if usual else "missing; it has no default"
+        return (_MISSING_WITH_SHELLS if self._has_shells else MISSING).get(name, text)
 
 
 @cache
