@@ -106,6 +106,21 @@ def test_all_corrections_of_a_file_come_with_their_lines_and_change_nothing(tmp_
     assert [file.read_text() for file in tmp_path.iterdir()] == [text]
 
 
+@pytest.mark.parametrize(
+    ("consensus", "line"),
+    [
+        ("consensus.delta_ms = 50", "consensus.parameters.block_interval_ms = 1000 at the top of the file"),
+        ("[consensus]", "parameters.block_interval_ms = 1000 in [consensus]"),
+        ("[consensus.parameters]", "block_interval_ms = 1000 in [consensus.parameters]"),
+    ],
+)
+def test_a_correction_is_written_in_the_style_of_its_table(consensus, line, tmp_path):
+    file = tmp_path / "s.toml"
+    file.write_text(f"block_interval_s = 1\nnetwork.delay_ms = 10\n{consensus}\n[[committee]]\ncount = 4\n")
+    with pytest.raises(ScenarioError, match=re.escape(f"; write {line}")):
+        load_scenario(file)
+
+
 def test_a_study_file_gets_the_correction(tmp_path, capsys):
     (tmp_path / "study.toml").write_text('[study]\nscenario = "smoke"\nvary = ["consensus.delta_s=1,2"]\n')
     assert main(["sweep", str(tmp_path / "study.toml"), "--out", str(tmp_path / "out")]) == 2

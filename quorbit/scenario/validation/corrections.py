@@ -265,7 +265,16 @@ def _format(key: Declared, value: object, guess: Guess, loading: Loading) -> str
     if any(guess.path[: len(path)] == path for path in loading.layers.overrides):
         dotted = ".".join(map(str, _place(key, guess)))
         return dotted if value is None else shlex.quote(f"{dotted}={format_value(value)}")
-    table, *rest = key.path
-    name = key_text(tuple(rest) or key.path)
+    table = _find_header(key, loading)
+    name = key_text(key.path[len(table) :])
     line = name if value is None else f"{name} = {format_toml_value(value)}"
-    return f"{line} in {table_header(str(table))}" if rest else f"{line} at the top of the file"
+    return f"{line} in {table_header(key_text(table))}" if table else f"{line} at the top of the file"
+
+
+def _find_header(key: Declared, loading: Loading) -> KeyPath:
+    """Return the table below whose header a key belongs. TOML allows none for a table that dotted keys have begun."""
+    lines, table = loading.given.sources.lines, key.path[:-1]
+    dotted = {lines[path] for path, value in walk(loading.given.tables) if path in lines and _is_key(path, value)}
+    if table in lines and lines[table] not in dotted:
+        return table
+    return () if lines.get(table[:1]) in dotted else table[:1]
