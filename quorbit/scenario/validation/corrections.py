@@ -120,6 +120,8 @@ def _list_candidates(guess: Guess, used: UsedParts, loading: Loading) -> list[De
     if guess.table == ("fault",):
         possible = possible_fault_keys(table_at(loading.tables, *guess.path[:2]))
         return [key for key in keys if key.path[0] == "fault" and (key.path[-1] in possible or key.knows(guess.value))]
+    if guess.table == ("client",):  # a client's rate is not a replica's
+        keys = [key for key in keys if key.path[0] in ("client", "workload", "ground_station")]
     failed = [need for need in _LINKS if not _holds(need, used)]
     lacking = {key.label for key in keys if any(need in failed for need in key.needs)}
     refused = _refused_delays(loading)

@@ -14,13 +14,13 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.labels import usual_of
+from quorbit.scenario.labels import Usual, usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import PATTERNS, GslRate, StationGslRate, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
 from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
-lazy from quorbit.scenario.validation.key_names import find_misspelt
+lazy from quorbit.scenario.validation.key_names import find_misspelt, unit_of
 
 MISSING = {
     "on": "missing; add committee.cities for fibre, a constellation, or network.delay_ms for a laboratory",
@@ -94,7 +94,7 @@ class Reader:
                 return tuple(value) if isinstance(value, list) else value
             for one in error.errors():
                 text = one["msg"] if one["type"] == MISTAKE else f"cannot be used: {one['msg'].lower()}"
-                self._fail(path, text, value)
+                self._fail(path, text + _suggest_text(hint, value, text), value)
             return ABSENT
 
     def _array(self, item: object, value: object, path: KeyPath) -> object:
@@ -145,6 +145,8 @@ class Reader:
             return
         meant = find_misspelt(key, model.model_fields)
         self.mistakes.append(Mistake((*path, key), "unknown key", is_unknown=True, misspelt=meant))
+        if path and meant and unit_of(meant).suffix:  # other keys may take short forms, which loading expands
+            self._value(key_types(model)[meant], keys[key], (*path, key))
 
     def _fail(self, path: KeyPath, text: str, value: object) -> object:
         self.mistakes.append(Mistake(path, text, value))
@@ -154,6 +156,13 @@ class Reader:
         usual = usual_of(model, name)
         text = f"missing; for example, {name} = {usual.example}" if usual else "missing; it has no default"
         return (_MISSING_WITH_SHELLS if self._has_shells else MISSING).get(name, text)
+
+
+def _suggest_text(hint: object, value: object, message: str) -> str:
+    """Return an example if a usual key takes text and `value` is not text, unless the `message` already has it."""
+    examples = [mark.example for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Usual)]
+    takes_text = examples and examples[0].startswith('"') and examples[0] not in message
+    return f"; for example, {examples[0]}" if takes_text and not isinstance(value, str) else ""
 
 
 @cache
