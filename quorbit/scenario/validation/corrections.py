@@ -156,7 +156,7 @@ def _is_switched_off(key: Declared, used: UsedParts, loading: Loading) -> bool:
 
 def _holds(need: Needs, used: UsedParts) -> bool:
     try:
-        return need.holds(used.scenario.network, used)
+        return bool(need.holds(used.scenario.network, used))
     except UnreadableError:
         return False
 
