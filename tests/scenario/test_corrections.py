@@ -230,6 +230,10 @@ def test_a_value_that_many_keys_know_belongs_to_none():
     assert "must be one of" in told(written(LAB, "network.dissemination=none"))
 
 
+def test_a_known_value_in_place_of_its_array_is_refused():
+    assert "[[committee]]" in told({"committee": "Tokyo"})
+
+
 def test_a_table_of_cities_is_one_value():
     assert told(written(NO_GROUPS, "committee.sites={Paris=3}")).endswith("; write cities = {Paris=3} in [[committee]]")
 

@@ -175,7 +175,8 @@ def _place(key: Declared, guess: Guess) -> KeyPath:
     table, *rest = key.path
     if not rest or not is_array(str(table)):
         return key.path
-    return (table, guess.path[1] if guess.path[0] == table else 0, *rest)
+    is_in_entry = guess.path[0] == table and len(guess.path) > 2
+    return (table, guess.path[1] if is_in_entry else 0, *rest)
 
 
 def _loads_and_acts(findings: Sequence[_Finding], loading: Loading) -> bool:
