@@ -295,16 +295,16 @@ def _searching(folder: Path | None) -> Iterator[None]:
 
 def _note_source(module: str, imported: Iterable[str]) -> None:
     """Save the source of the just imported `module`. `imported` names the other modules that this loaded."""
-    _SOURCES.pop(module, None)
     file = getattr(sys.modules[module], "__file__", None)
     if module in _SCRIPT:
         _SCRIPT_IN_USE.add(module)
     if file is None or module in _SCRIPT:
+        _SOURCES.pop(module, None)
         return
     file = Path(file).absolute()
     source = Source(file.parents[module.count(".") + (file.name == "__init__.py")])
     source.add([module, *imported], _belonging(module, source.root))
-    # A module that was loaded earlier may have been edited since.
+    # A module that was loaded earlier may have been edited since. The record that this one replaces has its text.
     source.files |= {name: loaded for name in source.files if (loaded := _loaded_file(name)) is not None}
     record_sources({module: source})
 

@@ -6,10 +6,10 @@ from typing import Final
 
 from quorbit.node.capacity import usable_cores
 
-SMALL_COMMITTEE: Final = 32
-"""The largest committee in which each replica gets a process of its own by default. They need about 750 MB."""
-MAX_KILLED: Final = 32
-"""The largest number of crashing replicas that each get a process of their own."""
+MOST_ALONE_STEPPED: Final = 32
+"""The most replicas that each get a process by default, as a whole committee or because they crash. That is 750 MB."""
+MOST_ALONE_IN_REAL_TIME: Final = 16
+"""The same in real time, where the CPU is the limit: on two cores, 20 processes were late where 2 kept up."""
 
 
 @dataclass(frozen=True)
@@ -30,6 +30,7 @@ def group_replicas(
     byzantine: Collection[int] = (),
     by_hand: Collection[int] = (),
     cores: int | None = None,
+    most_alone: int = MOST_ALONE_IN_REAL_TIME,
 ) -> Grouping:
     """Distribute `n` replicas evenly over node processes.
 
@@ -37,11 +38,11 @@ def group_replicas(
     share a process with honest ones. Replicas that the user starts (`by_hand`) get their own processes, and so do
     `crashing` ones if they are few.
     """
-    # Those own processes are in addition to `processes`. "Few" means at most `MAX_KILLED`. Separating the Byzantine
+    # Those own processes are in addition to `processes`. "Few" means at most `most_alone`. Separating the Byzantine
     # replicas may take one more process.
     if processes is None:
-        processes = n if n <= SMALL_COMMITTEE else cores or usable_cores()
-    alone = {*by_hand, *(crashing if len(crashing) <= MAX_KILLED else ())}
+        processes = n if n <= most_alone else cores or usable_cores()
+    alone = {*by_hand, *(crashing if len(crashing) <= most_alone else ())}
     honest = [each for each in range(n) if each not in alone and each not in byzantine]
     faulty = [each for each in range(n) if each not in alone and each in byzantine]
     for_faulty = 0

@@ -20,7 +20,7 @@ from quorbit.launch.brokers import LOOPBACK, Amqtt, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.early_end import stop_when_finished
 from quorbit.launch.failures import Failures
-from quorbit.launch.grouping import Grouping, group_replicas
+from quorbit.launch.grouping import MOST_ALONE_IN_REAL_TIME, Grouping, group_replicas
 from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
@@ -131,7 +131,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
     options = replace(options, broker=broker)
     setup = setup_of(find_leaders(world), load_protocol(scenario.consensus.protocol))
-    grouping = group_for(setup, options)
+    grouping = group_for(setup, options, MOST_ALONE_IN_REAL_TIME)
     refuse_shared_contacts(setup)
     if setup.scenario.mqtt.time_scale == "auto":
         scale, reason = _estimate(setup, grouping, options)
@@ -173,7 +173,7 @@ def _fold(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor) -> Re
         raise ProtocolError(f"protocol {setup.scenario.consensus.protocol}: a replica {error}") from None
 
 
-def group_for(setup: Setup, options: Options) -> Grouping:
+def group_for(setup: Setup, options: Options, most_alone: int) -> Grouping:
     """Assign the replicas to node processes. Raises `ScenarioError` if the processes would not fit into memory."""
     grouping = group_replicas(
         setup.hosts,
@@ -182,6 +182,7 @@ def group_for(setup: Setup, options: Options) -> Grouping:
         byzantine=setup.config.faulty,
         by_hand=options.by_hand,
         cores=None if options.cluster is None else options.cluster.cores,
+        most_alone=most_alone,
     )
     if options.cluster is None:
         check_processes(setup.scenario, len(grouping.groups) - len(options.by_hand))

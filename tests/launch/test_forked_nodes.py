@@ -1,6 +1,7 @@
 """Nodes that a fork server starts: what they inherit, what they must not, and that no process is left behind."""
 
 import asyncio
+import importlib
 import json
 import os
 import resource
@@ -19,11 +20,12 @@ from quorbit.launch.cleanup import CleanupProcess
 from quorbit.launch.cleanup_process import list_processes
 from quorbit.launch.forked_nodes import stop_idle_servers
 from quorbit.launch.launcher import Options, simulate_on_nodes
-from quorbit.launch.node_process import LocalProcess, NodeSpec, choose_hash_seed
+from quorbit.launch.node_process import LocalProcess, NodeSpec, choose_hash_seed, code_for_nodes
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.protocol_source import unload_modules
 from quorbit.node.signing import SigningKey
+from quorbit.study.runs.cluster import _run_task
 from quorbit.world.build import build_world
 
 pytestmark = [pytest.mark.validate, pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")]
@@ -253,3 +255,34 @@ def test_a_killed_launcher_leaves_neither_server_nor_node_although_its_fork_live
         finally:
             launcher.kill()
         assert_gone(node, server)
+
+
+@pytest.mark.parametrize(("clock", "processes"), [("stepped", 17), ("model", 2)])
+def test_only_the_stepped_clock_gives_17_replicas_a_process_each(observe, monkeypatch, clock, processes):
+    monkeypatch.setattr("quorbit.launch.grouping.usable_cores", lambda: 2)
+    Path("lab.toml").write_text(SCENARIO.replace("count = 4", "count = 17"))
+    assert len(observe(clock)) == processes
+
+
+@pytest.mark.parametrize("reloaded", ["observing", "edited_helper"])
+def test_nodes_get_the_old_text_of_an_edited_module_that_was_not_reloaded(observe, monkeypatch, tmp_path, reloaded):
+    monkeypatch.syspath_prepend(tmp_path)
+    texts = {"observing": f"import edited_helper\n{OBSERVING}", "edited_helper": "EXTRA = 0\n"}
+    for name, text in texts.items():
+        Path(f"{name}.py").write_text(text)
+    load_scenario("lab.toml")
+    for name, text in texts.items():
+        Path(f"{name}.py").write_text(f"{text}# edited\n")
+    importlib.reload(sys.modules[reloaded])
+    code = code_for_nodes(load_scenario("lab.toml"))
+    assert [name for name in texts if code.files[name][1].endswith(b"# edited\n")] == [reloaded]
+
+
+def test_a_dask_worker_keeps_no_server_after_its_task(observe, monkeypatch):
+    monkeypatch.setattr("quorbit.study.runs.cluster.get_worker", lambda: None)
+    monkeypatch.setattr("quorbit.study.runs.cluster.run_portable_jobs", lambda parcels, send: observe())
+    servers = {node["server"] for node in _run_task([], "client")}
+    assert len(servers) == 2
+    for pid in servers:
+        with pytest.raises(ProcessLookupError):
+            os.kill(pid, 0)

@@ -8,7 +8,7 @@ import pytest
 
 from quorbit.bounds.run_setup import setup_of
 from quorbit.launch import time_scale
-from quorbit.launch.grouping import MAX_KILLED, group_replicas
+from quorbit.launch.grouping import MOST_ALONE_IN_REAL_TIME, group_replicas
 from quorbit.launch.launcher import _with_time_scale
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale, round_up, scale_after_late_run
@@ -22,8 +22,8 @@ from tests.launch.test_packed_parity import CASES, scenario
 
 
 def test_small_committees_get_a_process_per_replica_and_large_ones_a_process_per_core():
-    assert group_replicas(32, cores=2).groups == tuple((i,) for i in range(32))
-    assert group_replicas(33, cores=2).groups == (tuple(range(0, 33, 2)), tuple(range(1, 33, 2)))
+    assert group_replicas(16, cores=2).groups == tuple((i,) for i in range(16))
+    assert group_replicas(17, cores=2).groups == (tuple(range(0, 17, 2)), tuple(range(1, 17, 2)))
     assert group_replicas(4, 1).groups == ((0, 1, 2, 3),)
     assert group_replicas(3, 99).groups == ((0,), (1,), (2,))
 
@@ -34,7 +34,7 @@ def test_crashing_replicas_and_those_started_by_hand_are_alone():
 
 
 def test_too_many_crashes_are_simulated_unless_each_replica_has_a_process():
-    n = MAX_KILLED + 1
+    n = MOST_ALONE_IN_REAL_TIME + 1
     packed = group_replicas(n, crashing=range(n), cores=2)
     assert (len(packed.groups), packed.simulated) == (2, frozenset(range(n)))
     assert group_replicas(n, n, crashing=range(n)).simulated == frozenset()

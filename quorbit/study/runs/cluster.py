@@ -16,6 +16,7 @@ from distributed import Client, Future, KilledWorker, as_completed, get_worker
 from distributed.comm.core import CommClosedError
 
 from quorbit.launch.dask_client import connect, no_workers, worker_command
+from quorbit.launch.forked_nodes import stop_idle_servers
 from quorbit.study.runs.portable_jobs import PortableJob, pack, run_portable_jobs
 from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row
 
@@ -162,9 +163,12 @@ class _Tasks:
 def _run_task(parcels: Sequence[PortableJob], recipient: str) -> list[Row]:
     """Run jobs on a worker, and send each row to the client `recipient` as soon as its run ends."""
     worker = get_worker()
-    return run_portable_jobs(
-        parcels, lambda row: worker.log_event(_ROWS_TOPIC, (recipient, msgspec.msgpack.encode(row)))
-    )
+    try:
+        return run_portable_jobs(
+            parcels, lambda row: worker.log_event(_ROWS_TOPIC, (recipient, msgspec.msgpack.encode(row)))
+        )
+    finally:
+        stop_idle_servers()  # the worker may live for days after the study
 
 
 def _wait_until(

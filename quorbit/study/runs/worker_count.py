@@ -8,7 +8,7 @@ from itertools import accumulate
 from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.launch.grouping import MAX_KILLED, group_replicas
+from quorbit.launch.grouping import MOST_ALONE_IN_REAL_TIME, MOST_ALONE_STEPPED, group_replicas
 from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
 from quorbit.node.worker_process import pool_size
 from quorbit.scenario import Scenario, ScenarioError
@@ -75,8 +75,9 @@ class PoolSizer:
 def _count_processes(scenario: Scenario) -> int:
     """Estimate the number of a run's node processes. Any fault counts as many crashes."""
     replicas = Places(scenario).replicas
-    crashing = range(min(replicas, MAX_KILLED) if scenario.active_faults else 0)
-    return len(group_replicas(replicas, crashing=crashing).groups)
+    most_alone = MOST_ALONE_STEPPED if scenario.mqtt.clock == "stepped" else MOST_ALONE_IN_REAL_TIME
+    crashing = range(min(replicas, most_alone) if scenario.active_faults else 0)
+    return len(group_replicas(replicas, crashing=crashing, most_alone=most_alone).groups)
 
 
 def _count_fitting(needs_bytes: Sequence[float], wanted: int | None) -> int:
