@@ -41,11 +41,7 @@ TERMS: Final = (
     ),
     Term("Quorum", "quorum", "The votes needed to decide: more than two thirds of all votes in most BFT protocols."),
     Term("Reorganisation", "reorganisation|reversed", "A replica replaces the last blocks of its chain with others."),
-    Term(
-        "Replica",
-        "replicas?",
-        "A participant in consensus: a satellite or a ground station that proposes blocks or votes.",
-    ),
+    Term("Replica", "replicas?", "A participant in consensus, on a satellite or on the ground."),
     Term(
         "Safety",
         "safety violation",
