@@ -164,7 +164,7 @@ def _become_node(request: _Request, title: ProcessTitle) -> None:
 def main() -> int:
     """Serve until the launcher ends. This returns only in a node, with its exit code."""
     title = ProcessTitle()
-    title.set("quorbit fork server")
+    title.set("quorbit-fork-server")
     _preload()
     os.chdir("/")  # so as not to keep the folder of its first run in use
     request = _Server().serve()
