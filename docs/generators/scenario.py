@@ -44,8 +44,8 @@ _COMMON_KEYS = """\
 These are the keys of [the sample](../scenarios.md), with its comments. `committee` and `fault` are lists of tables,
 written `[[committee]]`. Each key links to its table.
 
-| key | example | default | sets |
-|---|---|---|---|"""
+| key | default | sets |
+|---|---|---|"""
 
 _SECTIONS = (
     ("`[real_chain]`", "RealChain"),
@@ -129,7 +129,7 @@ def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
             title, table = sections[parent]
             default = _format_key_default(parent, key, table)
         anchor = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
-        yield f"| [`{each.path}`](#{anchor}) | `{each.value}` | {default} | {each.comment} |"
+        yield f"| [`{each.path}`](#{anchor}) | {default} | {each.comment} |"
     yield ""
 
 
