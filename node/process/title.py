@@ -9,7 +9,7 @@ import sys
 from typing import Final
 
 ROOM: Final = " " * 500
-"""An argument that makes room for a title, which cannot be longer than the command line that it overwrites."""
+"""An argument that pads the command line, because a title cannot be longer than what it overwrites."""
 
 
 class ProcessTitle:

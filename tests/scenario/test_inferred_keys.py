@@ -102,6 +102,7 @@ def test_an_inferred_key_gives_the_same_run_and_the_same_words():
         (CITIES | {"constellation": "iridium", "network": {"hybrid": True}}, "committee[0].on: missing"),
         (ORBIT | {"network": {"delay_ms": 10}}, 'to use it, set it and committee.on = "laboratory"'),
         (CITIES | {"network": {"delay_ms": 10}}, 'belongs to model = "fixed"'),
+        (CITIES | {"network": {"file": "ms.csv"}}, "name the file in network.terrestrial"),
         (FOUR | {"network": {"delay_ms": 10, "delay_std_ms": 1}}, "network.delay_mean_ms: missing"),
         (FOUR | {"network": {"delay_low_ms": 1, "delay_high_ms": 9}}, 'model = "pairs": each pair'),
         (FOUR | {"network": {"file": "ms.csv"}}, 'model = "contacts": links exist'),

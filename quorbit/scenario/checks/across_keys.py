@@ -48,11 +48,6 @@ from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
 lazy from quorbit.network.space.elements import read_elements
 
-_IN_PLACE_OF_GEOMETRY = (
-    'that model replaces the satellites and cities: to use it, set it and committee.on = "laboratory";'
-    ' to add a delay to theirs, use a [[fault]] with kind = "slow"'
-)
-
 
 def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
     """Run all checks across keys on a partly validated scenario, and yield their mistakes."""
@@ -248,8 +243,16 @@ def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
             yield Mistake(("network", key), text)
         elif value not in (None, ABSENT) and key not in needed:
             text = f'belongs to model = {" or ".join(names)}, not to model = "{network.model}"'
-            remedy = "" if network.laboratory else _IN_PLACE_OF_GEOMETRY
+            remedy = "" if network.laboratory else _advise_beside_geometry(key)
             yield Mistake(("network", key), text, value, remedy)
+
+
+def _advise_beside_geometry(key: str) -> str:
+    """Return both readings of a laboratory's key in a scenario that has satellites or cities."""
+    instead = 'that model replaces the satellites and cities: to use it, set it and committee.on = "laboratory"'
+    if any(key == model.file for model in MODELS.values()):
+        return f"{instead}; for round-trip times between cities, name the file in network.terrestrial"
+    return f'{instead}; to add a delay to theirs, use a [[fault]] with kind = "slow"'
 
 
 def check_uniform(places: Places) -> Iterator[Mistake]:

@@ -85,7 +85,7 @@ def words_of_name(name: str) -> frozenset[str]:
 
 
 def find_misspelt(written: str, names: Iterable[str]) -> str | None:
-    """Return the name from which `written` differs only by a typo, or by lacking a unit. Another unit is no typo."""
+    """Return the name from which `written` differs only by a typo or a missing unit, and not by another unit."""
     unit = unit_of(written)
     known = [name for name in names if name != written and unit in (Unit(), unit_of(name))]
     with_unit = [name for name in known if name == f"{written}_{unit_of(name).suffix}"]
