@@ -230,6 +230,16 @@ def test_a_value_that_many_keys_know_belongs_to_none():
     assert "must be one of" in told(written(LAB, "network.dissemination=none"))
 
 
+def test_no_key_is_named_that_a_shell_or_a_dish_overrules():
+    text = told(ORBIT, ["shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5"])
+    assert "shell.0.isl_rate_gbps=0.005" in text
+    assert "network.isl_rate_gbps" not in text
+    dishes = ORBIT | {"ground_station": [{"name": "Tokyo", "dish": "starlink"}], "committee": [{"on": "ground"}]}
+    text = told(dishes, ["network.access_latency_ms=5"])
+    assert "ground_station.0.access_delay_ms" in text
+    assert "network.access_delay_ms" not in text
+
+
 def test_a_known_value_in_place_of_its_array_is_refused():
     assert "[[committee]]" in told({"committee": "Tokyo"})
 

@@ -124,7 +124,7 @@ def _list_candidates(guess: Guess, used: UsedParts, loading: Loading) -> list[De
         keys = [key for key in keys if key.path[0] in ("client", "workload", "ground_station")]
     failed = [need for need in _LINKS if not _holds(need, used)]
     lacking = {key.label for key in keys if any(need in failed for need in key.needs)}
-    refused = _refused_delays(loading)
+    refused = _refused_delays(loading) | {key.path for key in keys if _is_overruled(key, used)}
     keys = [key for key in keys if key.label not in lacking and key.path not in refused]
     # A guess such as `clients` stands for a whole array of tables.
     named = [name for name in Scenario.model_fields if words_of(name) == guess.words and is_array(name)]
@@ -145,6 +145,11 @@ def _refused_delays(loading: Loading) -> set[KeyPath]:
     if not has_places or loading.layers.get(("network", "model")) in LABORATORY_MODELS:
         return set()
     return {("network", key.name) for model in MODELS.values() for key in model.keys}
+
+
+def _is_overruled(key: Declared, used: UsedParts) -> bool:
+    """Return True for a key of `[network]` that all shells or stations overrule with their own."""
+    return key.path[0] == "network" and not all(_holds(need, used) for need in key.needs if need.outranked)
 
 
 def _is_switched_off(key: Declared, used: UsedParts, loading: Loading) -> bool:
